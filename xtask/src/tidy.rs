@@ -20,15 +20,22 @@ const EDGES: &[(&str, &[&str])] = &[
     ("oxkeeper-client", &["types", "proto", "tls"]),
     ("oxkeeper-recipes", &["client"]),
     ("oxkeeper-tls", &[]),
+    ("oxkeeper-sasl", &[]),
     ("oxkeeper-machine", &["tls"]),
-    ("oxkeeper-server", &["machine", "tls", "config", "replica", "storage", "proto", "types", "tree", "zab", "client"]),
+    (
+        "oxkeeper-server",
+        &["machine", "tls", "sasl", "config", "replica", "storage", "proto", "types", "tree", "zab", "client"],
+    ),
     // `tree` for the text of a quota.
     ("oxkeeper-cli", &["client", "recipes", "config", "tree", "types"]),
     ("oxkeeper-tools", &["storage", "tree", "proto", "types"]),
     // `storage` for the names and the lock of a data directory.
     ("oxkeeper-scripts", &["client", "config", "storage", "tls", "types"]),
     // `proto` for the peers that its tests play, `recipes` for tests against its server.
-    ("oxkeeper", &["server", "cli", "tools", "scripts", "tls", "zab", "config", "types", "client", "proto", "recipes"]),
+    (
+        "oxkeeper",
+        &["server", "cli", "tools", "scripts", "tls", "sasl", "zab", "config", "types", "client", "proto", "recipes"],
+    ),
     ("oxkeeper-compat", &["client", "recipes", "proto", "types", "storage", "tree"]),
     ("oxkeeper-bench", &["types", "proto", "client"]),
     (

@@ -1,0 +1,142 @@
+//! JAAS files: loading them, and what their sections mean.
+
+use crate::jaas_syntax::{self, Module};
+use crate::{Error, Mechanism, Properties};
+use std::collections::BTreeMap;
+use std::io::Read;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+const FILE_BYTES_MAX: u64 = 4 << 20;
+const KERBEROS_MODULE: &str = "com.sun.security.auth.module.Krb5LoginModule";
+/// ZooKeeper uses DIGEST-MD5 with any module that only holds passwords, whatever its name suggests.
+const PASSWORD_MODULES: [&str; 3] = [
+    "org.apache.zookeeper.server.auth.DigestLoginModule",
+    "org.apache.kafka.common.security.plain.PlainLoginModule",
+    "org.apache.kafka.common.security.scram.ScramLoginModule",
+];
+
+/// A parsed JAAS file.
+#[derive(Clone, Debug)]
+pub struct Jaas {
+    source: Arc<str>,
+    sections: Arc<BTreeMap<String, Section>>,
+}
+
+/// A named section, such as `Server` or `Client`.
+#[derive(Clone, Debug)]
+pub struct Section {
+    source: Arc<str>,
+    name: String,
+    /// Never empty.
+    modules: Vec<Module>,
+}
+
+impl Jaas {
+    /// Reads the file that `java.security.auth.login.config` names: a path or `file:` URL, optionally after `=`.
+    pub fn load(path: &Path, properties: &Properties) -> Result<Jaas, Error> {
+        let path = path.to_str().map_or(path.into(), |text| local_path(text.strip_prefix('=').unwrap_or(text)));
+        let source = path.display().to_string();
+        let mut bytes = Vec::new();
+        std::fs::File::open(&path).and_then(|file| file.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes)).map_err(
+            |error| Error::new(format!("cannot read the JAAS file {source}: {error}; check its path and permissions")),
+        )?;
+        if bytes.len() as u64 > FILE_BYTES_MAX {
+            return Err(Error::new(format!("{source}: a JAAS file is limited to {} MiB", FILE_BYTES_MAX >> 20)));
+        }
+        if bytes.contains(&0) {
+            return Err(Error::new(format!("{source}: the JAAS file is binary or UTF-16; save it as UTF-8")));
+        }
+        Jaas::parse(&source, &String::from_utf8_lossy(&bytes), properties)
+    }
+
+    /// Parses `text`, expanding `${property}` in values. `source` names it in errors.
+    pub fn parse(source: &str, text: &str, properties: &Properties) -> Result<Jaas, Error> {
+        let parsed = jaas_syntax::parse(source, text, properties)?;
+        let source: Arc<str> = source.into();
+        let sections = parsed
+            .into_iter()
+            .filter(|(_, modules)| !modules.is_empty())
+            .map(|(name, modules)| (name.clone(), Section { source: source.clone(), name, modules }))
+            .collect();
+        Ok(Jaas { source, sections: Arc::new(sections) })
+    }
+
+    /// Names are case-sensitive, and an empty section counts as missing, as in Java.
+    pub fn section(&self, name: &str) -> Option<&Section> {
+        self.sections.get(name)
+    }
+
+    /// Like [`Jaas::section`], with an error that lists the file's sections.
+    pub fn require(&self, name: &str) -> Result<&Section, Error> {
+        self.section(name).ok_or_else(|| {
+            let names: Vec<&str> = self.sections.keys().map(String::as_str).collect();
+            let found = if names.is_empty() { "none".into() } else { names.join(", ") };
+            Error::new(format!("the JAAS file {} has no section {name} (it has: {found})", self.source))
+        })
+    }
+}
+
+impl Section {
+    /// GSSAPI if the section has a Kerberos module.
+    pub fn mechanism(&self) -> Mechanism {
+        let has_kerberos = self.modules.iter().any(|module| module.class == KERBEROS_MODULE);
+        if has_kerberos { Mechanism::Gssapi } else { Mechanism::DigestMd5 }
+    }
+
+    /// The value in the first module that has this option. It may be a password.
+    pub fn option(&self, key: &str) -> Option<&str> {
+        self.modules.iter().find_map(|module| Some(module.options.get(key)?.0.as_str()))
+    }
+
+    pub(crate) fn required_option(&self, key: &str) -> Result<&str, Error> {
+        self.option(key).ok_or_else(|| Error::new(format!("add the option {key}=\"...\"")))
+    }
+
+    pub(crate) fn flag(&self, key: &str) -> bool {
+        self.option(key).is_some_and(|value| value.eq_ignore_ascii_case("true"))
+    }
+
+    pub(crate) fn keytab(&self) -> Option<PathBuf> {
+        self.option("keyTab").map(local_path)
+    }
+
+    /// The names and passwords of all `user_NAME` options.
+    pub(crate) fn users(&self) -> impl Iterator<Item = (&str, &str)> {
+        let options = self.modules.iter().flat_map(|module| &module.options);
+        options.filter_map(|(key, password)| Some((key.strip_prefix("user_")?, password.0.as_str())))
+    }
+
+    /// Checks that the modules are supported, runs `build`, and adds the section's location to any error.
+    pub(crate) fn interpret<T>(&self, build: impl FnOnce() -> Result<T, Error>) -> Result<T, Error> {
+        let place = |module: &Module| format!("{} line {}, section {}", self.source, module.line, self.name);
+        let known = |module: &Module| module.class == KERBEROS_MODULE || PASSWORD_MODULES.contains(&&*module.class);
+        let none_known = !self.modules.iter().any(known);
+        if let Some(module) = self.modules.iter().find(|module| !known(module) && (module.required || none_known)) {
+            let (class, digest) = (&module.class, PASSWORD_MODULES[0]);
+            let text = format!("the login module {class} is not supported; use {digest} or {KERBEROS_MODULE}");
+            return Err(Error::new(text).context(place(module)));
+        }
+        build().map_err(|error| error.context(place(&self.modules[0])))
+    }
+}
+
+/// Turns `file:/path`, `file:///path` and Kerberos's `FILE:/path` into a path.
+fn local_path(text: &str) -> PathBuf {
+    match text.strip_prefix("file:") {
+        Some(url) => url.strip_prefix("//").unwrap_or(url).replace("%20", " ").into(),
+        None => text.strip_prefix("FILE:").unwrap_or(text).into(),
+    }
+}
+
+/// A system property, including those that a JVM defines by itself and that JAAS files use in paths.
+pub(crate) fn property(properties: &Properties, name: &str) -> Option<String> {
+    properties.get(name).cloned().or_else(|| match name {
+        "/" | "file.separator" => Some("/".into()),
+        "java.io.tmpdir" => Some("/tmp".into()),
+        "user.home" => Some(std::env::home_dir()?.to_str()?.into()),
+        "user.dir" => Some(std::env::current_dir().ok()?.to_str()?.into()),
+        "user.name" => std::env::var("USER").or_else(|_| std::env::var("LOGNAME")).ok(),
+        _ => None,
+    })
+}

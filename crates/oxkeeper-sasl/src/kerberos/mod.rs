@@ -1,0 +1,230 @@
+//! The GSSAPI mechanism (RFC 4752) on top of MIT Kerberos, which does all the cryptography.
+
+mod gss;
+mod library;
+
+use crate::{Error, Principal, Proof, Properties};
+use gss::{Context, Credential, Krb5, Name, Store, Usage, c_string};
+use std::ffi::CString;
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::{Mutex, PoisonError};
+
+/// The bit for "no security layer" in the first byte of the final messages.
+const NO_LAYER: u8 = 1;
+/// The ASN.1 tag that starts every context token.
+const TOKEN_TAG: u8 = 0x60;
+
+/// Loads the Kerberos library. The error says what to install.
+pub fn kerberos_available() -> Result<(), Error> {
+    library::library().map(drop)
+}
+
+/// Exports `java.security.krb5.conf`, if set, as `KRB5_CONFIG`: GSSAPI has no other way to choose that file.
+///
+/// # Safety
+/// As for [`std::env::set_var`]: call it before the process starts other threads.
+pub unsafe fn export_krb5_config(properties: &Properties) {
+    if let Some(path) = properties.get("java.security.krb5.conf").filter(|path| !path.contains('\0')) {
+        // SAFETY: by the caller's promise.
+        unsafe { std::env::set_var("KRB5_CONFIG", path) };
+    }
+}
+
+pub(crate) fn default_realm() -> Result<String, Error> {
+    let realm = Krb5::new()?.default_realm();
+    realm.ok_or_else(|| Error::new("krb5.conf sets no default_realm; check the file and java.security.krb5.conf"))
+}
+
+/// The library reports an unreadable keytab as an empty one, so this opens it first.
+fn keytab_name(path: Option<&Path>) -> Result<CString, Error> {
+    kerberos_available()?;
+    let default = || {
+        let name = std::env::var("KRB5_KTNAME").unwrap_or_else(|_| "/etc/krb5.keytab".into());
+        PathBuf::from(name.trim_start_matches("FILE:"))
+    };
+    let path = path.map_or_else(default, Path::to_owned);
+    let absolute = std::fs::File::open(&path).and_then(|_| std::path::absolute(&path)).map_err(|error| {
+        Error::new(format!("cannot read the keytab {}: {error}; check its path and permissions", path.display()))
+    })?;
+    c_string([b"FILE:", absolute.as_os_str().as_encoded_bytes()].concat())
+}
+
+/// Keeps the replay cache in memory, as Java does, unless the operator configured one. The library's default is in
+/// `/var/tmp`, which hardened containers cannot write.
+#[cfg(target_os = "linux")]
+fn replay_cache() -> Option<CString> {
+    static NAME: std::sync::OnceLock<Option<CString>> = std::sync::OnceLock::new();
+    let create = || {
+        if ["KRB5RCACHENAME", "KRB5RCACHEDIR"].iter().any(|name| std::env::var_os(name).is_some()) {
+            return None;
+        }
+        // SAFETY: the name is a C string. The descriptor stays open until the process exits.
+        let descriptor = unsafe { libc::memfd_create(c"krb5-replay-cache".as_ptr(), libc::MFD_CLOEXEC) };
+        let path = format!("/proc/self/fd/{descriptor}");
+        std::fs::File::options().read(true).write(true).open(&path).ok()?;
+        c_string(format!("file2:{path}")).ok()
+    };
+    NAME.get_or_init(create).clone()
+}
+
+#[cfg(not(target_os = "linux"))]
+fn replay_cache() -> Option<CString> {
+    None
+}
+
+/// A server's principal and keytab.
+#[derive(Debug)]
+pub(crate) struct ServiceKey {
+    principal: String,
+    store: Store,
+    credential: Credential,
+}
+
+impl ServiceKey {
+    pub fn open(principal: &str, keytab: Option<&Path>) -> Result<ServiceKey, Error> {
+        let keytab = keytab_name(keytab)?;
+        let context = format!("cannot use {principal} from the keytab {} (see klist -k)", keytab.to_string_lossy());
+        let mut store = vec![(c"keytab", keytab)];
+        store.extend(replay_cache().map(|name| (c"rcache", name)));
+        let credential =
+            Credential::acquire(Some(principal), Usage::Accept, &store).map_err(|error| error.context(context))?;
+        Ok(ServiceKey { principal: credential.principal()?, store, credential })
+    }
+
+    /// Verifies a client's first token. The reply is empty unless the client asked for mutual authentication.
+    pub fn accept(&self, token: &[u8]) -> Result<(Accepted, Vec<u8>), Error> {
+        if token.first() != Some(&TOKEN_TAG) {
+            return Err(Error::new("expected a Kerberos ticket; the client may be configured for DIGEST-MD5"));
+        }
+        let (context, client, reply) = Context::accept(&self.credential, token)
+            .or_else(|error| self.accept_any_key_version(token).ok_or(error))
+            .map_err(|error| error.context("the Kerberos ticket was rejected"))?;
+        if client.starts_with("WELLKNOWN/ANONYMOUS@") {
+            return Err(Error::new("anonymous Kerberos tickets are not accepted"));
+        }
+        Ok((Accepted { context, client }, reply))
+    }
+
+    /// Java tolerates the wrong version numbers that keytabs made with `ktutil` often have. MIT does so only when it
+    /// may try every key in the file, so the key's owner is checked afterwards.
+    fn accept_any_key_version(&self, token: &[u8]) -> Option<(Context, String, Vec<u8>)> {
+        let any = Credential::acquire(None, Usage::Accept, &self.store).ok()?;
+        let accepted = Context::accept(&any, token).ok()?;
+        (accepted.0.target().ok()? == self.principal).then_some(accepted)
+    }
+}
+
+/// The server's context after a valid ticket.
+#[derive(Debug)]
+pub(crate) struct Accepted {
+    context: Context,
+    client: String,
+}
+
+impl Accepted {
+    /// Offers no security layer, with the 64 KiB buffer size that Java announces.
+    pub fn offer(&mut self) -> Result<Vec<u8>, Error> {
+        self.context.wrap(&[NO_LAYER, 1, 0, 0])
+    }
+
+    pub fn finish(mut self, token: &[u8]) -> Result<Proof, Error> {
+        match self.context.unwrap(token)?.split_first_chunk() {
+            Some(([NO_LAYER, _, _, _], name)) => {
+                Ok(Proof { identity: self.client, authorization_id: (!name.is_empty()).then(|| name.to_vec()) })
+            }
+            _ => Err(Error::new("the client chose a SASL security layer; use qop=auth, and TLS for encryption")),
+        }
+    }
+}
+
+/// A client's source of tickets.
+#[derive(Debug)]
+pub(crate) struct Tickets {
+    principal: Option<String>,
+    /// Locked while tickets are fetched, because a renewal empties the cache first.
+    store: Mutex<Store>,
+    /// The in-memory cache of a keytab login.
+    own_cache: Option<CString>,
+}
+
+impl Tickets {
+    pub fn from_keytab(principal: &str, keytab: Option<&Path>) -> Result<Tickets, Error> {
+        static CACHES: AtomicU64 = AtomicU64::new(0);
+        let cache = c_string(format!("MEMORY:oxkeeper-{}", CACHES.fetch_add(1, Relaxed)))?;
+        let store = vec![(c"client_keytab", keytab_name(keytab)?), (c"ccache", cache.clone())];
+        Ok(Tickets { principal: Some(principal.into()), store: Mutex::new(store), own_cache: Some(cache) })
+    }
+
+    pub fn from_cache(principal: Option<&str>, cache: Option<&str>) -> Result<Tickets, Error> {
+        kerberos_available()?;
+        let store = cache.map(c_string).transpose()?.map(|name| (c"ccache", name)).into_iter().collect();
+        Ok(Tickets { principal: principal.map(Into::into), store: Mutex::new(store), own_cache: None })
+    }
+
+    fn with_credential<T>(&self, work: impl FnOnce(Credential) -> Result<T, Error>) -> Result<T, Error> {
+        let store = self.store.lock().unwrap_or_else(PoisonError::into_inner);
+        let context = || match (&self.principal, &self.own_cache) {
+            (Some(principal), Some(_)) => format!("cannot log in as {principal} with the keytab"),
+            _ => "no usable Kerberos ticket (run kinit)".into(),
+        };
+        let credential = Credential::acquire(self.principal.as_deref(), Usage::Initiate, &store);
+        work(credential.map_err(|error| error.context(context()))?)
+    }
+
+    pub fn login(&self) -> Result<String, Error> {
+        self.with_credential(|credential| credential.principal())
+    }
+
+    pub fn initiate(&self, server: &str) -> Result<(Initiated, Vec<u8>), Error> {
+        let server = match Principal::parse(server) {
+            Some(Principal { service, host: Some(host), realm: None }) => {
+                let host = host.to_ascii_lowercase();
+                let realm = Krb5::new()?.host_realm(&c_string(host.as_str())?).map_or_else(default_realm, Ok)?;
+                format!("{service}/{host}@{realm}")
+            }
+            _ => server.into(),
+        };
+        self.with_credential(|credential| {
+            let (mut context, target) = (Context::new(), Name::import(&server)?);
+            let token = context
+                .initiate(&credential, &target, &[])
+                .map_err(|error| error.context(format!("cannot get a Kerberos ticket for {server}")))?;
+            Ok((Initiated { context, credential, target }, token))
+        })
+    }
+}
+
+impl Drop for Tickets {
+    fn drop(&mut self) {
+        if let Some(cache) = &self.own_cache
+            && let Ok(krb5) = Krb5::new()
+        {
+            krb5.destroy_cache(cache);
+        }
+    }
+}
+
+/// The client's context after it has sent its ticket.
+#[derive(Debug)]
+pub(crate) struct Initiated {
+    context: Context,
+    credential: Credential,
+    target: Name,
+}
+
+impl Initiated {
+    pub fn verify_server(&mut self, reply: &[u8]) -> Result<(), Error> {
+        if reply.first() != Some(&TOKEN_TAG) {
+            return Err(Error::new("expected a Kerberos reply; the server may be configured for DIGEST-MD5"));
+        }
+        self.context.initiate(&self.credential, &self.target, reply).map(drop)
+    }
+
+    pub fn finish(mut self, offer: &[u8]) -> Result<Vec<u8>, Error> {
+        match self.context.unwrap(offer)?[..] {
+            [layers, _, _, _] if layers & NO_LAYER != 0 => self.context.wrap(&[NO_LAYER, 0, 0, 0]),
+            _ => Err(Error::new("the server requires a SASL security layer, which is not supported")),
+        }
+    }
+}
