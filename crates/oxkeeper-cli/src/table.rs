@@ -46,6 +46,7 @@ pub static COMMANDS: Table = Table(&[
     &commands::hold::ELECT,
     &commands::status::STATUS,
     &commands::status::TOP,
+    &commands::move_leader::COMMAND,
     &commands::bench::COMMAND,
     &commands::output::COMMAND,
     &commands::connect::COMMAND,

@@ -14,6 +14,7 @@ use crate::reconfigure;
 use crate::replica::Replica;
 use crate::session::Tracker;
 use crate::state::State;
+use crate::transfer::Transfer;
 use oxkeeper_proto::quorum::Packet;
 use oxkeeper_proto::txn::{Txn, TxnEntry};
 use oxkeeper_tree::{ImageId, Tree};
@@ -126,6 +127,7 @@ impl Replica {
         let mut replica = Replica::new(options, state, replayed, snapshot_wanted, now);
         replica.tracker = Tracker::new(replica.options.tick, std::iter::empty(), now.monotonic);
         replica.mode = Mode::Looking;
+        replica.transfer = Transfer::new(&zab);
         replica.ensemble = Some(Ensemble::new(Zab::new(zab, durable, now.monotonic), now.monotonic));
         replica
     }
@@ -150,7 +152,7 @@ impl Replica {
         self.drive_zab(state, now, out, |zab, out| zab.step(now.monotonic, input, out));
     }
 
-    fn drive_zab(
+    pub(crate) fn drive_zab(
         &mut self,
         state: &State,
         now: Now,
@@ -171,7 +173,8 @@ impl Replica {
             Output::Notify { to, notification } => out.peers.push(PeerOutput::Notify { to, notification }),
             Output::Ask { to, notification } => out.peers.push(PeerOutput::Ask { to, notification }),
             Output::DialLeader { leader } => out.peers.push(PeerOutput::DialLeader { leader }),
-            Output::Send { link, packet } => {
+            Output::Send { link, mut packet } => {
+                self.advertise_transfer(&mut packet);
                 self.send_syncs_before(&packet, out);
                 out.send_packet(link, packet);
             }
@@ -250,6 +253,7 @@ impl Replica {
         ensemble.role = role;
         let epoch_began = ensemble.zab.epoch_began();
         out.peers.push(PeerOutput::Role { role, epoch_began });
+        self.transfer_on_role(role, out);
         if self.mode == Mode::ReadOnly {
             self.leave_clients(out);
         }
@@ -259,14 +263,18 @@ impl Replica {
                 ensemble.looking_since = now.monotonic;
                 ensemble.freezes.clear();
                 ensemble.proposals.clear();
-                self.leave_clients(out);
+                if !self.transfer.is_paused() {
+                    self.leave_clients(out);
+                }
                 self.flight.give_up();
                 self.prep.clear();
             }
             RoleChange::Preparing { .. } => {}
             RoleChange::Leading { .. } => {
                 assert!(self.flight.is_empty(), "{} transactions are in line of a new leader", self.flight.len());
+                let connected = self.connected_sessions();
                 self.tracker = Tracker::new(self.options.tick, state.tree.sessions().iter(), now.monotonic);
+                self.track_connected(connected, now);
                 self.reaper = Reaper::new(&self.options, now.monotonic);
                 self.peers().config_due = true;
                 self.serve(Mode::Leader, out);
@@ -281,13 +289,13 @@ impl Replica {
         }
     }
 
-    fn serve(&mut self, mode: Mode, out: &mut Outputs) {
+    pub(crate) fn serve(&mut self, mode: Mode, out: &mut Outputs) {
         self.mode = mode;
         out.controls.push(Control::Serve { mode });
     }
 
     /// No client is served any more: all connections are closed, and what they wait for is forgotten.
-    fn leave_clients(&mut self, out: &mut Outputs) {
+    pub(crate) fn leave_clients(&mut self, out: &mut Outputs) {
         if self.mode == Mode::Looking {
             return;
         }

@@ -31,6 +31,7 @@ pub mod replica;
 pub mod report;
 pub mod session;
 pub mod state;
+pub mod transfer;
 pub mod watch;
 
 pub use input::{Input, Now, Submitted};

@@ -18,6 +18,7 @@ use crate::reaper::Reaper;
 use crate::report::{Counters, DigestMismatch, Report};
 use crate::session::{Speaker, Tracker, connect};
 use crate::state::State;
+use crate::transfer::Transfer;
 use crate::watch::WatchTable;
 use bytes::Bytes;
 use hashbrown::HashMap;
@@ -49,6 +50,7 @@ pub struct Replica {
     writes: Namespaces,
     /// `None` on a standalone server.
     pub(crate) ensemble: Option<Ensemble>,
+    pub(crate) transfer: Transfer,
     /// Reused by every apply.
     changes: Vec<Change>,
     /// Reused by every proposal: a transaction's length is known when it is encoded, and then it is copied once.
@@ -81,6 +83,7 @@ impl Replica {
         Replica {
             mode: Mode::Standalone,
             ensemble: None,
+            transfer: Transfer::default(),
             prep: Prep::new(options.seed),
             flight: Flight::new(state.tree.last_processed()),
             tracker: Tracker::new(options.tick, known, now.monotonic),
@@ -108,9 +111,22 @@ impl Replica {
 
     /// Takes one input. Needs only a shared view: nothing that readers see changes here.
     pub fn step(&mut self, state: &State, now: Now, input: Input, out: &mut Outputs) {
+        if !self.transfer.is_active() {
+            self.dispatch(state, now, input, out);
+        } else if let Some(input) = self.transfer.admit(now, input) {
+            self.dispatch(state, now, input, out);
+        }
+    }
+
+    fn dispatch(&mut self, state: &State, now: Now, input: Input, out: &mut Outputs) {
         match input {
             Input::Tick => self.on_tick(state, now, out),
             Input::Connect { conn, request } => self.on_connect(state, now, conn, &request, out),
+            Input::Submit(request) if request.op == OpCode::Sync => {
+                if let Some(request) = self.run_transfer_command(state, now, request, out) {
+                    self.on_submit(state, now, request, out);
+                }
+            }
             Input::Submit(request) => self.on_submit(state, now, request, out),
             Input::Touched(sessions) => sessions.into_iter().for_each(|s| self.touch(s, now)),
             Input::Disconnected { conn } => self.on_disconnected(conn),
@@ -141,6 +157,7 @@ impl Replica {
     /// Applies what is committed, at most [`Options::apply_batch_max`] transactions. The edge puts `out` into the outboxes before
     /// it gives the exclusive side back. In an ensemble, requests to the disk and to peers may come out as well.
     pub fn apply_committed(&mut self, state: &mut State, watches: &mut WatchTable, now: Now, out: &mut Outputs) {
+        self.transfer.wake(now);
         self.replace_state(state, now, out);
         for _ in 0..self.options.apply_batch_max {
             match self.flight.pop_due() {
@@ -167,12 +184,16 @@ impl Replica {
 
     /// On the monotonic clock: when a [`Input::Tick`] has something to do.
     pub fn next_deadline(&self) -> Millis {
-        let own = self.keeps_sessions().then(|| {
+        let own = (self.keeps_sessions() && !self.transfer.is_paused()).then(|| {
             let reaper = self.reaper.next_deadline();
             self.tracker.next_deadline().map_or(reaper, |expiry| expiry.min(reaper))
         });
         let peers = self.ensemble.as_ref().map(|ensemble| ensemble.next_deadline(&self.options, self.mode));
-        own.into_iter().chain(peers).min().expect("a server keeps sessions or has peers")
+        own.into_iter()
+            .chain(peers)
+            .chain(self.transfer.next_deadline())
+            .min()
+            .expect("a server keeps sessions or has peers")
     }
 
     pub fn report(&self) -> Report {
@@ -208,7 +229,8 @@ impl Replica {
 
     fn on_tick(&mut self, state: &State, now: Now, out: &mut Outputs) {
         self.tick_peers(state, now, out);
-        if !self.keeps_sessions() {
+        self.tick_transfer(state, now, out);
+        if !self.keeps_sessions() || self.transfer.is_paused() {
             return;
         }
         for session in self.tracker.expire(now.monotonic) {

@@ -3,6 +3,8 @@
 mod cluster;
 #[path = "ensemble/reconfiguration.rs"]
 mod reconfiguration;
+#[path = "ensemble/transfer.rs"]
+mod transfer;
 
 use bytes::Bytes;
 use cluster::{Cluster, Got};

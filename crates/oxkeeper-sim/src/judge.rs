@@ -70,6 +70,11 @@ impl World {
             }
             Seen::Asked { asked, persists, is_closed } if !is_closed => check.on_request(h, &asked, &persists),
             Seen::Asked { .. } => {}
+            Seen::Held(link) => check.on_request_held(h, link),
+            Seen::Transfer(event) => {
+                trace.note(*now, who, "transfer", &[], || format!("{event:?}"));
+                check.on_transfer(event);
+            }
             Seen::Persist(request) => {
                 trace.note(*now, who, "persist", &[], || points::persist_text(&request));
                 match &request {
@@ -90,7 +95,10 @@ impl World {
             Seen::Control(control) => {
                 trace.note(*now, who, "control", &[], || format!("{control:?}"));
                 match control {
-                    Control::Serve { mode } => running.mode = mode,
+                    Control::Serve { mode } => {
+                        running.mode = mode;
+                        check.on_serve(h, mode);
+                    }
                     Control::Established { session, .. } => check.on_established(h, session),
                     _ => {}
                 }
@@ -173,6 +181,7 @@ fn on_peer_output(check: &mut Checks, h: usize, running: &mut Running, output: &
         PeerOutput::Role { role, .. } => {
             if *role == RoleChange::Looking {
                 check.on_role_over(h);
+                check.on_role_left(h, running.mode);
             }
             check.on_role(h, running, *role);
         }

@@ -2,6 +2,8 @@
 //!
 //! Owns which role an input belongs to, and the passage between roles. Must not know what happens inside of one.
 
+mod transfer;
+
 use std::collections::BTreeSet;
 
 use oxkeeper_proto::election::{Notification, PeerState};

@@ -28,6 +28,7 @@ pub mod history;
 pub mod hold;
 pub mod list_quota;
 pub mod ls;
+pub(crate) mod move_leader;
 pub mod output;
 pub mod print_watches;
 pub mod quit;

@@ -39,6 +39,10 @@ struct Resuming {
 }
 
 impl Forwarding {
+    pub(crate) fn is_empty(&self) -> bool {
+        self.requests.is_empty() && self.syncs.is_empty() && self.revalidations.is_empty()
+    }
+
     /// Connections whose handshake waits for the leader's word.
     pub(crate) fn handshakes(self) -> impl Iterator<Item = ConnId> {
         self.revalidations.into_values().flatten().filter_map(|resuming| resuming.conn)

@@ -23,6 +23,9 @@ use oxkeeper_zab::{Input, LinkEnd, LinkId};
 impl Replica {
     /// Something happened on the election port or the quorum port: what is not consensus is dealt with here.
     pub(crate) fn on_peer(&mut self, state: &State, now: Now, input: Input, out: &mut Outputs) {
+        if self.intercept_transfer(state, now, &input, out) {
+            return;
+        }
         let Input::Packet { link, packet } = input else {
             return self.on_zab(state, now, input, out);
         };
@@ -69,7 +72,7 @@ impl Replica {
     }
 
     /// The peer broke the protocol.
-    fn cut(&mut self, state: &State, now: Now, link: LinkId, why: String, out: &mut Outputs) {
+    pub(crate) fn cut(&mut self, state: &State, now: Now, link: LinkId, why: String, out: &mut Outputs) {
         out.peers.push(crate::output::PeerOutput::CloseLink { link, why: LinkEnd::Misbehaved(why) });
         self.on_zab(state, now, Input::LinkClosed { link }, out);
     }

@@ -5,7 +5,7 @@ use bytes::Bytes;
 use oxkeeper_proto::client::{ConnectRequest, ConnectResponse, ReplyHeader};
 use oxkeeper_proto::frame::{self, Frame};
 use oxkeeper_proto::jute::{Reader, Writer};
-use oxkeeper_proto::quorum::Packet;
+use oxkeeper_proto::quorum::{LEARNER_PROTOCOL, LearnerInfo, Packet};
 use oxkeeper_replica::pipeline::route::{Route, route};
 use oxkeeper_replica::state::Caller;
 use oxkeeper_replica::{
@@ -74,6 +74,8 @@ pub struct Cluster {
     pub behind: Option<i64>,
     /// Links that a server has closed.
     pub links_closed: usize,
+    /// Servers that send ZooKeeper's protocol version, without capability flags.
+    pub legacy: Vec<i64>,
 }
 
 pub fn ensemble(voters: i64, observers: i64) -> Ensemble {
@@ -102,6 +104,7 @@ impl Cluster {
             sent: Vec::new(),
             behind: None,
             links_closed: 0,
+            legacy: Vec::new(),
         }
     }
 
@@ -347,7 +350,13 @@ impl Cluster {
             PeerOutput::DialLeader { leader } => {
                 self.events.push_back((id, Event::Input(Input::Peer(ZabInput::LeaderUnreachable { leader }))));
             }
-            PeerOutput::Send { link, packet } => {
+            PeerOutput::Send { link, mut packet } => {
+                if let Packet::FollowerInfo { info: LearnerInfo { protocol_version, .. }, .. }
+                | Packet::LeaderInfo { protocol_version, .. } = &mut packet
+                    && self.legacy.contains(&id)
+                {
+                    *protocol_version = LEARNER_PROTOCOL;
+                }
                 if let Some((other, there)) = self.links.get(&link) {
                     self.sent.push((id, *other, packet.clone()));
                     if matches!(packet, Packet::Commit { .. } | Packet::Inform { .. }) {

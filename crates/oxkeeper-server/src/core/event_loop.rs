@@ -4,6 +4,7 @@ use crate::client::port::ClientPort;
 use crate::client::sender::answer;
 use crate::core::probe::{Connections, Probe};
 use crate::core::state_machine::StateMachine;
+use crate::core::transfer::Transfers;
 use crate::observability::audit_log::AuditQueue;
 use crate::observability::metrics::{Metrics, bump};
 use crate::peer::outputs::Peers;
@@ -50,6 +51,7 @@ pub struct CoreLoop<R = Replica> {
     snapshots: SnapshotJobs,
     links: Connections,
     probe: Probe,
+    transfers: Transfers,
     /// Of an ensemble.
     peers: Option<Peers>,
     /// A leader's snapshots that wait for their turn on the disk.
@@ -73,6 +75,7 @@ impl<R: StateMachine + 'static> CoreLoop<R> {
             links: Connections::default(),
             probe: Probe::new(share.metrics.clone(), share.serving.clock, share.serving.role()),
             peers,
+            transfers: Transfers::default(),
             received: VecDeque::new(),
             out: Outputs::default(),
             dirty: share.port.io.iter().map(|_| Vec::new()).collect(),
@@ -115,6 +118,9 @@ impl<R: StateMachine + 'static> CoreLoop<R> {
                 CoreEvent::Input(input) => {
                     match &input {
                         Input::Disconnected { conn } => drop(self.links.remove(conn)),
+                        Input::Tick => {
+                            self.transfers.start(&self.share.queue.transfer, &mut self.replica, now, &mut self.out)
+                        }
                         Input::Submit(request) => submitted_bytes += request.body.len(),
                         _ => {}
                     }
@@ -153,10 +159,12 @@ impl<R: StateMachine + 'static> CoreLoop<R> {
         self.ask_disk();
         // Now they count as what the disk is to write.
         serving.history.backlog.shrink(submitted_bytes);
+        self.transfers.take_events(&self.share.queue.transfer, &mut self.replica, serving.options.server, now);
         self.tell_of_quotas(now.monotonic);
         self.deliver();
         self.hand_on();
         self.probe.dispatched();
+        self.transfers.report();
         is_last
     }
 

@@ -3,3 +3,4 @@
 pub mod event_loop;
 mod probe;
 pub mod state_machine;
+mod transfer;

@@ -1,8 +1,9 @@
 //! The interface through which the core drives a [`Replica`], so that the simulator can wrap it.
 
 use oxkeeper_replica::report::Report;
+use oxkeeper_replica::transfer::{TransferError, TransferEvent, TransferGoal};
 use oxkeeper_replica::{Input, Now, Outputs, Replica, State, WatchTable};
-use oxkeeper_types::Millis;
+use oxkeeper_types::{Millis, ServerId};
 
 /// Each method mirrors the [`Replica`] method of the same name.
 pub trait StateMachine: Send {
@@ -12,6 +13,17 @@ pub trait StateMachine: Send {
     fn apply_committed(&mut self, state: &mut State, watches: &mut WatchTable, now: Now, out: &mut Outputs);
     fn next_deadline(&self) -> Millis;
     fn report(&self) -> Report;
+    fn transfer_leadership(
+        &mut self,
+        _: Now,
+        _: TransferGoal,
+        _: &mut Outputs,
+    ) -> Option<Result<ServerId, TransferError>> {
+        Some(Err(TransferError::Unsupported))
+    }
+    fn next_transfer_event(&mut self) -> Option<TransferEvent> {
+        None
+    }
 }
 
 impl StateMachine for Replica {
@@ -32,5 +44,16 @@ impl StateMachine for Replica {
     }
     fn report(&self) -> Report {
         self.report()
+    }
+    fn transfer_leadership(
+        &mut self,
+        now: Now,
+        goal: TransferGoal,
+        out: &mut Outputs,
+    ) -> Option<Result<ServerId, TransferError>> {
+        self.transfer_leadership(now, goal, out)
+    }
+    fn next_transfer_event(&mut self) -> Option<TransferEvent> {
+        self.next_transfer_event()
     }
 }

@@ -10,6 +10,7 @@ use crate::shared::core_queue::to_core;
 use crate::util::lock::lock;
 use oxkeeper_machine::net::TcpStream;
 use oxkeeper_machine::sync::Arc;
+use oxkeeper_machine::sync::atomic::Ordering::SeqCst;
 use oxkeeper_machine::time::{Duration, Instant};
 use oxkeeper_types::limits::{EARLY_LEARNERS_MAX, LEARNER_HANDSHAKES_MAX};
 use oxkeeper_zab::Input;
@@ -49,7 +50,8 @@ impl Learners {
 
     /// A connection to our quorum port.
     pub fn accepted(&mut self, socket: TcpStream, address: SocketAddr) {
-        match self.stage {
+        let is_next_leader = self.stage == Stage::Learning && self.shared.core.transfer.is_target.load(SeqCst);
+        match if is_next_leader { Stage::Looking } else { self.stage } {
             Stage::Leading => self.serve(socket, address),
             Stage::Learning => {
                 tracing::info!("closed the connection of learner {address}: this server is not the leader")

@@ -4,6 +4,7 @@ use crate::shared::combiner::{Combiner, Who};
 use crate::shared::connection::handle::ConnectionHandle;
 use crate::shared::history::ReceivedSnapshot;
 use crate::shared::read_barrier::ReadBarrier;
+use crate::shared::transfer::TransferMailbox;
 use crate::util::clock::Clock;
 use crate::util::lock::lock;
 use oxkeeper_machine::sync::mpsc::Sender;
@@ -66,6 +67,7 @@ pub struct CoreQueue {
     /// Of the connection with the leader, while there is one.
     inlet: RwLock<Option<(LinkId, Arc<dyn Inlet>)>>,
     combiner: Combiner<CoreEvent>,
+    pub(crate) transfer: TransferMailbox,
     /// Locked by the combiner. Present while the core thread runs.
     worker: Mutex<Option<Worker>>,
 }

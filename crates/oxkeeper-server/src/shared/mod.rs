@@ -9,3 +9,4 @@ mod primitives;
 pub mod read_barrier;
 pub mod server_state;
 pub mod state;
+pub(crate) mod transfer;

@@ -5,6 +5,7 @@ mod error;
 mod ports;
 mod restore;
 
+pub use crate::shared::transfer::Leadership;
 pub use error::StartError;
 
 use crate::client::port::ClientPort;
@@ -151,6 +152,11 @@ impl Running {
         &self.context.server
     }
 
+    /// A handle for leader transfers.
+    pub fn leadership(&self) -> Leadership {
+        Leadership(self.context.core.clone())
+    }
+
     /// Logs requests that take at least `threshold`. Zero, the initial value, turns the log off.
     pub fn log_slow_requests(&self, threshold: oxkeeper_machine::time::Duration) {
         self.context.metrics.slow_log.set_threshold(threshold);
@@ -162,7 +168,11 @@ impl Running {
     }
 
     /// Stops taking requests, drains the core, then flushes the log. Sessions survive in the log.
+    /// A leader first tries to transfer its role, for at most three seconds.
     pub fn stop(self) {
+        if self.context.server.role() == Mode::Leader {
+            self.leadership().transfer_before_stop();
+        }
         self.context.server.stopping.store(true, Relaxed);
         if let Some(audit) = &self.audit {
             audit.tell(Clock::wall(), ServerEvent::Stopping);

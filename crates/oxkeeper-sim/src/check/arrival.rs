@@ -20,6 +20,10 @@ impl Checks {
 
     /// A packet is in the socket of this server, or has left it.
     pub fn on_told_committed(&mut self, server: usize, packet: &Packet) {
+        // Commits in a DIFF take effect only with UPTODATE.
+        if self.is_switching(server) {
+            return;
+        }
         let arrived = &mut self.arrived[server];
         *arrived = commits(packet).map_or(*arrived, |zxid| zxid.max(*arrived));
     }

@@ -10,6 +10,7 @@ use super::Checks;
 use oxkeeper_proto::quorum::{Forwarded, Packet};
 use oxkeeper_proto::txn::TxnEntry;
 use oxkeeper_replica::Input;
+use oxkeeper_replica::transfer::is_transfer_packet;
 use oxkeeper_types::persist::Persist;
 use oxkeeper_types::{OpCode, SessionId, Xid, Zxid};
 use oxkeeper_zab::LinkId;
@@ -31,11 +32,17 @@ pub struct Asked {
 
 impl Asked {
     pub fn of(input: &Input) -> Option<Asked> {
-        let Input::Peer(oxkeeper_zab::Input::Packet { link, packet: Packet::Request { request, .. } }) = input else {
+        let Input::Peer(oxkeeper_zab::Input::Packet { link, packet: packet @ Packet::Request { request, .. } }) = input
+        else {
             return None;
         };
         let Forwarded { session, xid, op, .. } = *request;
-        Some(Asked { link: *link, session, xid, is_sync: op == OpCode::Sync.number() })
+        (!is_transfer_packet(packet)).then_some(Asked {
+            link: *link,
+            session,
+            xid,
+            is_sync: op == OpCode::Sync.number(),
+        })
     }
     pub fn link(&self) -> LinkId {
         self.link
@@ -45,6 +52,9 @@ impl Asked {
 impl Checks {
     /// A server has taken a learner's request; nothing of what comes of it has left.
     pub fn on_request(&mut self, h: usize, asked: &Asked, persists: &[Persist]) {
+        if self.was_held(h, asked.link) {
+            return;
+        }
         let awaited = if asked.is_sync {
             Some(Awaited::Sync)
         } else {
@@ -75,6 +85,9 @@ impl Checks {
             | Packet::InformAndActivate { zxid, .. } => Awaited::Commit(*zxid),
             _ => return,
         };
+        if self.was_held(h, link) {
+            return;
+        }
         let line = self.lines.entry((h, link)).or_default();
         if line.front() == Some(&answer) {
             line.pop_front();

@@ -12,6 +12,7 @@ mod line;
 mod lock;
 mod majority;
 mod session;
+mod transfer;
 mod watch;
 mod zab;
 
@@ -104,6 +105,7 @@ pub struct Checks {
     /// One of them has led: it answers a sync from the past where another leads already (ZOOKEEPER-1675).
     has_foreign_led: bool,
     locks: lock::Locks,
+    transfers: transfer::Transfers,
     majority: majority::Majority,
     /// Until when, in simulated microseconds, a session may not be ended by a server: what its answers promise. `None`: its
     /// client has closed it.
@@ -146,6 +148,9 @@ pub struct Counts {
     pub full_batches: u64,
     /// Servers that were told to stop, and did.
     pub orderly_stops: u64,
+    /// Servers that kept their clients through a leader transfer, and those that fell back to disconnecting them.
+    pub transfers_kept: u64,
+    pub transfers_aborted: u64,
     /// Files that were changed or lost behind a server's back, and servers whose loss others have healed.
     pub damages: u64,
     pub wounds_healed: u64,
@@ -213,6 +218,7 @@ impl Checks {
             has_strangers: false,
             has_foreign_led: false,
             locks: lock::Locks::default(),
+            transfers: transfer::Transfers::default(),
             majority: majority::Majority::new(options),
             alive: BTreeMap::new(),
             expiry_percent: if options.clock_faults { 80 } else { 100 },

@@ -181,6 +181,7 @@ impl Checks {
         if !std::mem::take(&mut self.ears[h].looks) {
             return;
         }
+        self.check_switch_time(h);
         let (now, tick) = (self.millis(h), self.tick);
         // Whoever is deposed does not know the sessions of the others.
         let leads = !self.is_ensemble || self.last_leader() == Some(h);

@@ -49,6 +49,7 @@ impl Checks {
             self.fail("Integrity", text);
         }
         self.lives[h] += 1;
+        self.forget_transfers(h);
         self.keeps_sessions(h, !self.is_ensemble);
         self.lines.retain(|(server, _), _| *server != h);
     }

@@ -1,6 +1,6 @@
 //! Which faults a run has: drawn from its seed, each kind from a stream of its own, so that a new kind leaves the others as they were.
 
-use super::{Fault, Strain, Target, machine, peers, rot, strain};
+use super::{Fault, Strain, Target, machine, peers, rot, strain, transfer};
 use crate::foreign::plan as foreign;
 use crate::members::Members;
 use crate::points;
@@ -31,6 +31,7 @@ pub fn plan(options: &RunOptions) -> Vec<(u64, Fault)> {
     faults.extend(strain::plan(options));
     faults.extend(foreign::faults(options));
     faults.extend(rot::plan(options));
+    faults.extend(transfer::plan(options));
     faults
 }
 
@@ -149,6 +150,7 @@ fn allowed(fault: &Fault, options: &RunOptions) -> bool {
         ClientMoves { .. }
         | HolderAlone { .. }
         | OrderlyStop { .. }
+        | Transfer { .. }
         | FilesSlow { .. }
         | ClientVanishes { .. }
         | Stranger { .. }

@@ -11,6 +11,7 @@ mod machine;
 mod peers;
 mod rot;
 mod strain;
+mod transfer;
 
 pub use draw::{leaves_half, plan, times_are_kept};
 pub use left_dead::LeftDead;
@@ -116,6 +117,11 @@ pub enum Fault {
     /// Somebody stops the server in order, and starts it again.
     OrderlyStop {
         target: Target,
+    },
+    /// An operator asks one server to move the leader to another.
+    Transfer {
+        via: Target,
+        to: usize,
     },
     /// Files of one kind take so many times as long.
     FilesSlow {
@@ -309,6 +315,7 @@ impl World {
             Fault::Lie(lie) => self.lie(lie),
             Fault::Burst(burst) => self.burst_gathers(burst),
             Fault::Strain(strain) => self.strain(strain),
+            Fault::Transfer { via, to } => self.request_transfer(via, to),
             Fault::OrderlyStop { target } => self.orderly_stop(target),
             Fault::FilesSlow { target, kind, times, us } => self.slow_files(target, kind, times, us),
             Fault::Swizzle { target, seed } => self.swizzle(self.find(target), seed),

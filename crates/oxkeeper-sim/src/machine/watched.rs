@@ -11,10 +11,11 @@ use crate::swarm::RunOptions;
 use oxkeeper_proto::quorum::Packet;
 use oxkeeper_replica::output::PeerOutput;
 use oxkeeper_replica::report::Report;
+use oxkeeper_replica::transfer::{TransferError, TransferEvent, TransferGoal};
 use oxkeeper_replica::{Control, Input, Now, Outputs, Replica, State, WatchTable};
 use oxkeeper_server::driven::Driven;
 use oxkeeper_types::persist::{Persist, Persisted};
-use oxkeeper_types::{Epoch, Millis, Zxid};
+use oxkeeper_types::{Epoch, Millis, ServerId, Zxid};
 use oxkeeper_zab::{Input as ZabInput, LinkId, Members, ZabReport};
 
 /// What a checker hears of a server.
@@ -51,6 +52,9 @@ pub enum Seen {
         persists: Vec<Persist>,
         is_closed: bool,
     },
+    /// A request from this learner waits for a leader transfer.
+    Held(LinkId),
+    Transfer(TransferEvent),
     Persist(Persist),
     Control(Control),
     Peer(PeerOutput),
@@ -133,7 +137,11 @@ impl Watched {
         let asked = Asked::of(&input);
         let acked = ack_of(&input).map(|acked| (acked, self.committed()));
         let (persists, peers, controls) = (out.persist.len(), out.peers.len(), out.controls.len());
+        let held = self.replica.held_inputs();
         self.replica.step(state, now, input, out);
+        if let Some(asked) = asked.as_ref().filter(|_| self.replica.held_inputs() > held) {
+            self.tell(Seen::Held(asked.link()));
+        }
         if let Some(asked) = asked.filter(|_| !self.is_used_up()) {
             let closes =
                 |output: &PeerOutput| matches!(output, PeerOutput::CloseLink { link, .. } if *link == asked.link());
@@ -268,5 +276,20 @@ impl Driven for Watched {
     }
     fn report(&self) -> Report {
         self.replica.report()
+    }
+    fn transfer_leadership(
+        &mut self,
+        now: Now,
+        goal: TransferGoal,
+        out: &mut Outputs,
+    ) -> Option<Result<ServerId, TransferError>> {
+        let from = [out.persist.len(), out.peers.len(), out.controls.len()];
+        let result = self.replica.transfer_leadership(now, goal, out);
+        self.pass_old_learner(out, from[1]);
+        self.report_outputs(out, from);
+        result
+    }
+    fn next_transfer_event(&mut self) -> Option<TransferEvent> {
+        self.replica.next_transfer_event().inspect(|event| self.tell(Seen::Transfer(*event)))
     }
 }

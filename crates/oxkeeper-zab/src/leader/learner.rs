@@ -75,6 +75,10 @@ impl Learner {
     pub fn is_synced(&self) -> bool {
         matches!(self.state, State::Broadcast(_))
     }
+    /// A follower that owes no ACK has acknowledged its history with NEWLEADER.
+    pub fn has_acknowledged(&self, zxid: Zxid) -> bool {
+        matches!(&self.state, State::Broadcast(progress) if self.acked >= zxid || progress.oldest.is_none())
+    }
     /// What it has acknowledged, as far as it counts for a commit.
     pub fn acked_as_voter(&self) -> Option<Zxid> {
         (!self.observer && self.is_synced()).then_some(self.acked)

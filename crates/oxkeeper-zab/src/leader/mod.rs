@@ -105,6 +105,12 @@ impl Leader {
         let learners: Vec<ServerId> = self.learners.values().filter(|l| is_synced(l)).map(|l| l.id).collect();
         Quorums::of(members).contains_where(|voter| voter == core.me() || learners.contains(&voter))
     }
+    pub fn has_successor(&self) -> bool {
+        matches!(&self.phase, Phase::Broadcast(broadcast) if broadcast.successor().is_some())
+    }
+    pub fn has_acknowledged(&self, link: LinkId, zxid: Zxid) -> bool {
+        self.learners.get(&link).is_some_and(|learner| learner.has_acknowledged(zxid))
+    }
     pub fn learner_of(&self, link: LinkId) -> Option<ServerId> {
         self.learners.get(&link).filter(|learner| learner.is_synced()).map(|learner| learner.id)
     }

@@ -2,11 +2,12 @@
 
 mod clients;
 mod ensemble;
+mod move_leader;
 mod server;
 
 use super::response::{Failure, success};
 use super::{App, backup};
-use Action::{Always, Restore, Serving, Snapshot};
+use Action::{Always, MoveLeader, Restore, Serving, Snapshot};
 use axum::extract::Request;
 use axum::http::{Method, StatusCode, Uri, header};
 use axum::response::{Html, IntoResponse, Response};
@@ -24,6 +25,7 @@ enum Action {
     Serving(fn(&App, &Uri) -> Fields),
     Snapshot,
     Restore,
+    MoveLeader,
 }
 
 /// Sorted by the primary name, which comes first.
@@ -41,6 +43,7 @@ const COMMANDS: &[(&[&str], Action)] = &[
     (&["last_snapshot", "lsnp"], Serving(server::last_snapshot)),
     (&["leader", "lead"], Serving(ensemble::leader)),
     (&["monitor", "mntr"], Always(server::monitor)),
+    (&["move_leader", "move-leader"], MoveLeader),
     (&["observer_connection_stat_reset", "orst"], Serving(ensemble::reset_observers)),
     (&["observers", "obsr"], Serving(ensemble::observers)),
     (&["restore", "rest"], Restore),
@@ -58,13 +61,14 @@ const COMMANDS: &[(&[&str], Action)] = &[
     (&["zabstate"], Always(ensemble::zab_state)),
 ];
 
-/// A page with a link to each command.
+/// A page with a link to each of ZooKeeper's commands.
 pub(super) fn index(base: &str, method: &Method) -> Response {
     if !matches!(*method, Method::GET | Method::HEAD | Method::POST) {
         return wrong_method("", "GET");
     }
     let base = base.replace('&', "&amp;").replace('"', "&quot;");
-    let links = COMMANDS.iter().map(|(names, _)| format!("<a href=\"{base}/{0}\">{0}</a>\n<br/>\n", names[0]));
+    let listed = COMMANDS.iter().filter(|(_, action)| !matches!(action, MoveLeader));
+    let links = listed.map(|(names, _)| format!("<a href=\"{base}/{0}\">{0}</a>\n<br/>\n", names[0]));
     Html(links.collect::<String>()).into_response()
 }
 
@@ -73,10 +77,10 @@ pub(super) async fn run(app: &Arc<App>, name: &str, request: Request) -> Respons
         return Failure::in_body(format!("Unknown command: {name}")).response(name);
     };
     match (action, request.method()) {
-        (Restore, &Method::POST)
+        (Restore | MoveLeader, &Method::POST)
         | (Snapshot, &Method::GET)
         | (Always(_) | Serving(_), &Method::GET | &Method::HEAD) => {}
-        (Restore, _) => return wrong_method(name, "POST"),
+        (Restore | MoveLeader, _) => return wrong_method(name, "POST"),
         _ => return wrong_method(name, "GET"),
     }
     let result = match action {
@@ -92,6 +96,7 @@ pub(super) async fn run(app: &Arc<App>, name: &str, request: Request) -> Respons
             };
             Ok(app.on_worker(respond).await)
         }
+        MoveLeader => move_leader::run(app, request).await,
         Snapshot => backup::snapshot(app, request).await,
         Restore => backup::restore(app, request).await,
     };

@@ -1,0 +1,43 @@
+//! `move-leader`: transfers leadership to another server.
+
+use crate::arguments::{Arguments, Takes};
+use crate::command::{Command, Needs, Origin};
+use crate::failure::{Failure, Outcome};
+use crate::shell::Shell;
+use oxkeeper_client::{ClientError, call};
+
+pub const COMMAND: Command = Command {
+    name: "move-leader",
+    usage: "id",
+    takes: Takes::Options(&[]),
+    words: (1, 1),
+    lists_options: false,
+    origin: Origin::Ours,
+    needs: Needs::Session,
+    about: "Transfer leadership without disconnecting clients",
+    examples: &[("move-leader 2", "make server 2 the leader; needs all permissions on /")],
+    run: |shell, arguments, _| Box::pin(run(shell, arguments)),
+};
+
+async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
+    let word = arguments.get(0).expect("it has an ID");
+    let id: i64 = word.parse().map_err(|_| {
+        Failure::new(format!("The server ID must be a number, got {word:?}. The config command lists the servers."))
+    })?;
+    // The server replaces the path of this sync with the result. One without the feature echoes it.
+    let request = format!("move-leader {id}");
+    let mut response = shell.client().call(call::sync(&request)).await;
+    // A new leader with leaderServes=no disconnects its clients. The command is idempotent.
+    if matches!(response, Err(ClientError::ConnectionLost { .. })) {
+        response = shell.client().call(call::sync(&request)).await;
+    }
+    let response = response.map_err(|error| Failure::of(error, ""))?;
+    if response == "ok" {
+        shell.printer.out(&format!("Server {id} is the leader"));
+        return Ok(());
+    }
+    let unsupported =
+        "this server runs ZooKeeper or an older Oxkeeper; stopping the leader starts an ordinary election";
+    let reason = response.strip_prefix("error: ").unwrap_or(unsupported);
+    Err(Failure::new(format!("Cannot move the leader to server {id}: {}", reason.escape_debug())))
+}

@@ -1,0 +1,64 @@
+//! Passes transfer requests to the replica, and logs and reports their progress.
+
+use crate::core::state_machine::StateMachine;
+use crate::shared::transfer::{TransferMailbox, TransferResult};
+use crate::util::lock::lock;
+use oxkeeper_machine::sync::atomic::Ordering::SeqCst;
+use oxkeeper_machine::sync::mpsc::Sender;
+use oxkeeper_replica::transfer::TransferEvent;
+use oxkeeper_replica::{Now, Outputs};
+use oxkeeper_types::{Millis, ServerId};
+use std::collections::VecDeque;
+
+#[derive(Default)]
+pub(super) struct Transfers {
+    /// Callers of started transfers, oldest first. They may have timed out.
+    callers: VecDeque<Sender<TransferResult>>,
+    results: Vec<TransferResult>,
+    paused_at: Millis,
+}
+
+impl Transfers {
+    pub fn start(&mut self, mailbox: &TransferMailbox, replica: &mut impl StateMachine, now: Now, out: &mut Outputs) {
+        let requests = std::mem::take(&mut *lock(&mailbox.requests));
+        for (goal, caller) in requests {
+            match replica.transfer_leadership(now, goal, out) {
+                Some(result) => drop(caller.send(result)),
+                None => self.callers.push_back(caller),
+            }
+        }
+    }
+
+    /// Runs before the round's packets are sent.
+    pub fn take_events(&mut self, mailbox: &TransferMailbox, replica: &mut impl StateMachine, me: ServerId, now: Now) {
+        while let Some(event) = replica.next_transfer_event() {
+            let paused_ms = (now.monotonic - self.paused_at).0;
+            match event {
+                TransferEvent::Paused { target } => {
+                    self.paused_at = now.monotonic;
+                    mailbox.is_target.store(target == me, SeqCst);
+                    tracing::info!("leader transfer to server {}: pausing writes", target.0);
+                }
+                TransferEvent::Resumed => {
+                    mailbox.is_target.store(false, SeqCst);
+                    tracing::info!("leader transfer: writes resumed after {paused_ms} ms; clients stayed connected");
+                }
+                TransferEvent::Disconnected => {
+                    mailbox.is_target.store(false, SeqCst);
+                    tracing::warn!("leader transfer: closed the client connections after {paused_ms} ms");
+                }
+                TransferEvent::Finished(result) => self.results.push(result),
+                _ => {}
+            }
+        }
+    }
+
+    /// Runs after the round's packets are sent, because a stopping server closes its links once it has the result.
+    pub fn report(&mut self) {
+        for result in self.results.drain(..) {
+            if let Some(caller) = self.callers.pop_front() {
+                let _ = caller.send(result);
+            }
+        }
+    }
+}

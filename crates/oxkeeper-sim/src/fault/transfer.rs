@@ -1,0 +1,56 @@
+//! Leader transfers, requested through any server or caused by stopping the leader, often with a fault in their midst.
+
+use super::draw::target;
+use super::{Fault, Target};
+use crate::machine;
+use crate::random::Random;
+use crate::swarm::RunOptions;
+use crate::workload::Burst;
+use crate::world::World;
+use oxkeeper_types::ServerId;
+
+pub(super) fn plan(options: &RunOptions) -> Vec<(u64, Fault)> {
+    let r = &mut Random::new(options.seed, "transfers");
+    let (span, servers) = (options.duration_ms * 1000, options.servers());
+    let mut faults = Vec::new();
+    if !options.wide || servers == 1 || !r.chance(60) {
+        return faults;
+    }
+    for _ in 0..r.between(2, 8) {
+        let (at, to) = (r.between(span / 10, span * 9 / 10), r.index(servers));
+        let (via, stops) = (target(r, options), options.crashes && r.chance(10));
+        faults.push((
+            at,
+            if stops { Fault::OrderlyStop { target: Target::Leader } } else { Fault::Transfer { via, to } },
+        ));
+        // Latencies differ by orders of magnitude between runs.
+        let scale = 500 << r.below(9);
+        let (during, us) = (at + r.below(scale), r.between(100_000, 3_000_000));
+        let target = if r.chance(40) { Target::Server(to) } else { target(r, options) };
+        let fault = match r.below(10) {
+            0 if options.crashes => Fault::Kill { target, restart_us: us },
+            1 if options.network_faults => Fault::Isolate { target, us },
+            2 if options.network_faults => Fault::ResetConnections { percent: 30 },
+            3 => Fault::Transfer { via: target, to: r.index(servers) },
+            4 => Fault::Burst(Burst { server: r.index(servers), seed: r.draw(), waves: 1 }),
+            5 | 6 => Fault::ClientMoves { client: r.index(options.clients) },
+            _ => continue,
+        };
+        faults.push((during, fault));
+    }
+    faults
+}
+
+impl World {
+    pub(super) fn request_transfer(&mut self, via: Target, to: usize) {
+        let h = self.find(via);
+        let Some(server) = self.hosts[h].running.as_ref().and_then(|running| running.server.as_ref()) else { return };
+        let leadership = server.leadership();
+        let operator = move || {
+            // Refusals are expected: the target is any server, in any state.
+            let _ = leadership.move_to(ServerId(to as i64 + 1));
+        };
+        machine::spawn(h, "operator".into(), Box::new(operator));
+        self.take_orders();
+    }
+}

@@ -1,0 +1,60 @@
+//! Consensus's part of a leader transfer: a server leaves its role for a designated leader, without an election.
+//!
+//! An election only nominates a leader, so any server may do this at any time. Discovery still decides who can lead.
+
+use oxkeeper_types::{Millis, ServerId, Zxid};
+
+use super::{Role, Zab};
+use crate::core::Verdict;
+use crate::input::LinkId;
+use crate::output::{LinkEnd, Output};
+use crate::quorum::Quorums;
+
+impl Zab {
+    /// The quorum rules in force.
+    pub fn quorum_rules(&self) -> &Quorums {
+        self.core.quorums()
+    }
+
+    /// Whether a new membership is proposed, or has designated a leader that has yet to take over.
+    pub fn is_reconfiguring(&self) -> bool {
+        self.proposed_ensemble().is_some() || matches!(&self.role, Role::Leading(leader) if leader.has_successor())
+    }
+
+    /// Whether `link` is an open connection between a leader, or a candidate, and a learner.
+    pub fn has_link(&self, link: LinkId) -> bool {
+        match &self.role {
+            Role::Looking(looking) => looking.early.contains_key(&link),
+            Role::Leading(leader) => leader.has_link(link),
+            Role::Following(follower) => follower.link() == Some(link),
+        }
+    }
+
+    /// Leading only: whether the follower on `link` has acknowledged the proposals up to `zxid`.
+    pub fn has_acknowledged(&self, link: LinkId, zxid: Zxid) -> bool {
+        matches!(&self.role, Role::Leading(leader) if leader.has_acknowledged(link, zxid))
+    }
+
+    /// Ends the current role and starts discovery with `leader`, which may be this server.
+    pub fn switch_leader(&mut self, now: Millis, leader: ServerId, out: &mut Vec<Output>) {
+        self.settle(now, Verdict::Succeeded(leader), out);
+        self.core.disk.keep_time(now);
+        self.invariants();
+    }
+
+    /// Starts an election if the designated leader has not proposed an epoch, instead of waiting for `initLimit`.
+    pub fn abandon_switch(&mut self, now: Millis, out: &mut Vec<Output>) {
+        if matches!(&self.role, Role::Following(follower) if follower.epoch().is_none()) {
+            self.end_role(now, LinkEnd::RoleOver, out);
+        }
+    }
+
+    /// Ends the current role without starting an election, because the server is about to stop.
+    pub fn retire(&mut self, now: Millis, out: &mut Vec<Output>) {
+        self.close_links(&LinkEnd::RoleOver, out);
+        self.leave_role(now, out);
+        if let Role::Looking(looking) = &mut self.role {
+            looking.begins = None;
+        }
+    }
+}
