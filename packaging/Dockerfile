@@ -1,7 +1,7 @@
-# Two images from one static binary. In the root of the repository:
+# Two images. In the root of the repository:
 #
-#   docker build -f packaging/Dockerfile -t oxkeeper .                          from scratch, as user 1000
-#   docker build -f packaging/Dockerfile -t oxkeeper:compat --target compat .   Debian, for charts and scripts written for ZooKeeper's
+#   docker build -f packaging/Dockerfile -t oxkeeper .                          a static binary only, as user 1000
+#   docker build -f packaging/Dockerfile -t oxkeeper:compat --target compat .   Debian with Kerberos; replaces ZooKeeper's images
 #
 # The base images can be replaced: --build-arg RUST_IMAGE=..., --build-arg DEBIAN_IMAGE=...
 ARG RUST_IMAGE=docker.io/library/rust:1-bookworm
@@ -10,15 +10,23 @@ ARG DEBIAN_IMAGE=docker.io/library/debian:bookworm-slim
 FROM ${RUST_IMAGE} AS build
 WORKDIR /source
 COPY . .
-RUN packaging/build-static && packaging/image-tree target/dist/oxkeeper /image
+RUN packaging/build-static && packaging/image-tree target/dist/oxkeeper /image && \
+    packaging/licenses --static /image/usr/share/doc/oxkeeper && cp LICENSE /image/usr/share/doc/oxkeeper
+
+# A static binary cannot load the Kerberos library. DEBIAN_IMAGE must not have an older glibc than RUST_IMAGE.
+FROM ${RUST_IMAGE} AS build-dynamic
+WORKDIR /source
+COPY . .
+RUN cargo build --locked --profile dist -p oxkeeper && packaging/image-tree target/dist/oxkeeper /image && \
+    packaging/licenses /image/usr/share/doc/oxkeeper && cp LICENSE /image/usr/share/doc/oxkeeper
 
 FROM ${DEBIAN_IMAGE} AS compat
 RUN apt-get update && \
     DEBIAN_FRONTEND=noninteractive apt-get install -y --no-install-recommends \
-        bash ca-certificates coreutils hostname netcat-openbsd openssl procps socat && \
+        bash ca-certificates coreutils hostname libgssapi-krb5-2 netcat-openbsd openssl procps socat && \
     rm -rf /var/lib/apt/lists/* && \
     groupadd --gid 1000 zookeeper && useradd --uid 1000 --gid zookeeper --home-dir /data --no-create-home zookeeper
-COPY --from=build /image/ /
+COPY --from=build-dynamic /image/ /
 ENV ZOO_CONF_DIR=/conf ZOO_DATA_DIR=/data ZOO_LOG_DIR=/logs ZOOCFGDIR=/conf OXKEEPER_SPARE_CONF_DIR=/dev/shm/oxkeeper \
     PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin:/apache-zookeeper-3.9.5-bin/bin
 # Scripts written for the official image call bin/zkServer.sh from here.

@@ -1,6 +1,6 @@
 # Number of pods. Use an odd number; 1 is a standalone server.
 replicaCount: 3
-# Number of voters at the first installation (default: replicaCount). It cannot change later, so set it before you raise replicaCount.
+# Number of voters at the first installation (default: replicaCount). It cannot change later, so set it before you change replicaCount.
 # Additional pods start without a vote; `reconfig` gives them one (needs config.reconfigEnabled).
 initialVoters: null
 
@@ -86,6 +86,17 @@ tls:
   clientAuth: need        # client certificates: need, want or none
   # TLS between servers: `only` or `none`. Move a running ensemble through `accept` and `prefer`, with one upgrade for each.
   servers: only
+
+# SASL. The secret is mounted at /auth and holds jaas.conf, with the sections Server (for clients), QuorumServer and QuorumLearner
+# (between servers), and optionally Client, which the shell in the pod uses. `${pod.host}` in it is the pod's full DNS name.
+auth:
+  secretName: ""
+  # SASL for clients: `only`, `also` (anonymous clients are admitted too) or `none`.
+  clients: only
+  # SASL between servers: `only` or `none`. Move a running ensemble through `accept` and `prefer`, with one upgrade for each.
+  servers: only
+  # The secret also holds krb5.conf and the keytabs. Needs the `compat` image.
+  kerberos: false
 
 podAnnotations: {}
 podLabels: {}

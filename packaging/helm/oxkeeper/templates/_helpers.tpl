@@ -27,13 +27,32 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version }}
 {{- fail (printf "config.%s: the chart manages this key; remove it" $key) }}
 {{- end }}
 {{- end }}
+{{- $auth := include "oxkeeper.auth" . | fromYaml }}
+{{- range $key, $words := omit $known "clientAuth" }}
+{{- if not (has (get $auth $key) $words) }}
+{{- fail (printf "auth.%s: expected %s, got %v" $key (join ", " $words) (get $auth $key)) }}
+{{- end }}
+{{- end }}
+{{- if $auth.secretName }}
+{{- range $key := list "sessionRequireClientSASLAuth" "quorum.auth.enableSasl" "quorum.auth.learnerRequireSasl" "quorum.auth.serverRequireSasl" }}
+{{- if hasKey $.Values.config $key }}
+{{- fail (printf "config.%s: auth.clients and auth.servers manage this key; remove it" $key) }}
+{{- end }}
+{{- end }}
+{{- else if $auth.kerberos }}
+{{- fail "auth.kerberos: requires auth.secretName" }}
+{{- end }}
 {{- if lt (int .Values.replicaCount) 1 }}
 {{- fail "replicaCount: expected at least 1" }}
 {{- end }}
 {{- $voters := include "oxkeeper.voters" . | int }}
 {{- if ne $voters (int .Values.replicaCount) }}
-{{- if or (lt $voters 2) (gt $voters (int .Values.replicaCount)) }}
-{{- fail (printf "initialVoters: expected a number from 2 to replicaCount, got %v" .Values.initialVoters) }}
+{{- if or (lt $voters 2) (and (gt $voters (int .Values.replicaCount)) (not (include "oxkeeper.reconfig" .))) }}
+{{- fail (printf "initialVoters: expected a number from 2 to replicaCount, or more with config.reconfigEnabled, got %v" .Values.initialVoters) }}
+{{- end }}
+{{- /* Otherwise the removed pods, started again with empty volumes, could elect a leader of their own. */}}
+{{- if le (mul 2 .Values.replicaCount) $voters }}
+{{- fail (printf "replicaCount: expected more than half of the %d initial voters, got %v" $voters .Values.replicaCount) }}
 {{- end }}
 {{- end }}
 {{- /* During a rollout, the old and the new set of voters could each form a majority. */}}
@@ -45,11 +64,14 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version }}
 {{- fail (printf "replicaCount: this ensemble has %d servers as initial voters, and changing them could create two majorities; %s" $before $advice) }}
 {{- end }}
 {{- $steps := include "oxkeeper.steps" $ | splitList " " }}
-{{- $old := include "oxkeeper.step" (index .data "zoo.cfg") | int }}
-{{- $new := include "oxkeeper.step" (include "oxkeeper.zoo.cfg" $) | int }}
+{{- $running := index .data "zoo.cfg" }}
+{{- range $key, $step := dict "tls" "oxkeeper.step" "auth" "oxkeeper.authStep" }}
+{{- $old := include $step $running | int }}
+{{- $new := include $step (include "oxkeeper.zoo.cfg" $) | int }}
 {{- if and (gt $before 1) (gt (max (sub $new $old) (sub $old $new)) 1) }}
 {{- $next := index $steps (ternary (add1 $old) (sub $old 1) (gt $new $old) | int) }}
-{{- fail (printf "tls.servers: servers with %s and with %s cannot connect to each other; take %s first" (index $steps $old) (index $steps $new) $next) }}
+{{- fail (printf "%s.servers: servers with %s and with %s cannot connect to each other; take %s first" $key (index $steps $old) (index $steps $new) $next) }}
+{{- end }}
 {{- end }}
 {{- end }}
 {{- with (.Values.prometheus).monitor }}
@@ -84,6 +106,27 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version }}
 {{ .Values.initialVoters | default .Values.replicaCount }}
 {{- end }}
 
+{{- define "oxkeeper.reconfig" -}}
+{{- if eq (toString .Values.config.reconfigEnabled) "true" }}yes{{ end }}
+{{- end }}
+
+{{- /* The DNS domain of the pods. */}}
+{{- define "oxkeeper.domain" -}}
+{{ include "oxkeeper.name" . }}-servers.{{ .Release.Namespace }}.svc.{{ .Values.clusterDomain }}
+{{- end }}
+
+{{- /* The defaults are repeated here because `helm upgrade --reuse-values` does not read values.yaml. */}}
+{{- define "oxkeeper.auth" -}}
+{{ mergeOverwrite (dict "clients" "only" "servers" "only") (.Values.auth | default dict) | toYaml }}
+{{- end }}
+
+{{- /* With reconfig, running servers ignore the lines of added pods, so scaling need not restart them. */}}
+{{- define "oxkeeper.checksum" -}}
+{{- $config := include "oxkeeper.zoo.cfg" . }}
+{{- if include "oxkeeper.reconfig" . }}{{ $config = regexReplaceAll "\nserver[.].*:observer" $config "" }}{{ end }}
+{{- sha256sum $config }}
+{{- end }}
+
 {{- /* A value as text. Helm reads every YAML number as a float, and would print large ones with an exponent. */}}
 {{- define "oxkeeper.text" -}}
 {{- if kindIs "float64" . }}{{ toJson . }}{{ else if kindIs "slice" . }}{{ join "," . }}{{ else }}{{ . }}{{ end }}
@@ -96,6 +139,10 @@ none accept prefer only
 {{- /* The place in that list of a zoo.cfg. */}}
 {{- define "oxkeeper.step" -}}
 {{- if contains "sslQuorum=false" . }}1{{ else if contains "portUnification=true" . }}2{{ else if contains "sslQuorum=true" . }}3{{ else }}0{{ end }}
+{{- end }}
+{{- /* The same for SASL, where each step turns on one more key. */}}
+{{- define "oxkeeper.authStep" -}}
+{{ len (regexFindAll "(?m)^quorum[.]auth[.].*Sasl=true$" . -1) }}
 {{- end }}
 
 {{- /* Which ports clients have: not empty where there is one without TLS, and one with. */}}
@@ -132,6 +179,19 @@ sslQuorumReloadCertFiles=true
 fips-mode=false
 {{- end }}
 {{- end }}
+{{- $auth := include "oxkeeper.auth" . | fromYaml }}
+{{- if and $auth.secretName (ne $auth.clients "none") }}
+authProvider.sasl=org.apache.zookeeper.server.auth.SASLAuthenticationProvider
+sessionRequireClientSASLAuth={{ eq $auth.clients "only" }}
+{{- end }}
+{{- if and $auth.secretName (ne $auth.servers "none") (gt (int .Values.replicaCount) 1) }}
+quorum.auth.enableSasl=true
+quorum.auth.learnerRequireSasl={{ ne $auth.servers "accept" }}
+quorum.auth.serverRequireSasl={{ eq $auth.servers "only" }}
+{{- if and $auth.kerberos (not (hasKey .Values.config "quorum.auth.kerberos.servicePrincipal")) }}
+quorum.auth.kerberos.servicePrincipal=zookeeper/_HOST
+{{- end }}
+{{- end }}
 {{- /* It would show paths and sessions to the whole cluster, even where clients need a certificate. */}}
 {{- if not (hasKey .Values.config "admin.serverAddress") }}
 admin.serverAddress=127.0.0.1
@@ -146,8 +206,8 @@ metricsProvider.httpPort={{ .Values.prometheus.port }}
 {{- if gt (int .Values.replicaCount) 1 }}
 quorumListenOnAllIPs=true
 {{- $name := include "oxkeeper.name" . }}
-{{- range $at := until (int .Values.replicaCount) }}
-server.{{ add1 $at }}={{ $name }}-{{ $at }}.{{ $name }}-servers.{{ $.Release.Namespace }}.svc.{{ $.Values.clusterDomain }}:{{ $.Values.ports.quorum }}:{{ $.Values.ports.election }}
+{{- range $at := until (max .Values.replicaCount (include "oxkeeper.voters" .) | int) }}
+server.{{ add1 $at }}={{ $name }}-{{ $at }}.{{ include "oxkeeper.domain" $ }}:{{ $.Values.ports.quorum }}:{{ $.Values.ports.election }}
 {{- if ge $at (include "oxkeeper.voters" $ | int) }}:observer{{ end }}
 {{- end }}
 {{- end }}

@@ -17,7 +17,7 @@ spec:
         {{- with .Values.podLabels }}{{- toYaml . | nindent 8 }}{{- end }}
       annotations:
         # Another configuration starts the servers again, one after the other.
-        checksum/config: {{ include "oxkeeper.zoo.cfg" . | sha256sum }}
+        checksum/config: {{ include "oxkeeper.checksum" . }}
         {{- with .Values.podAnnotations }}{{- toYaml . | nindent 8 }}{{- end }}
     spec:
       {{- with .Values.imagePullSecrets }}
@@ -60,6 +60,13 @@ spec:
             - {name: OXKEEPER_MY_ID_OFFSET, value: "1"}
             # The ConfigMap is read-only, so the membership that reconfig commits is stored with the data.
             - {name: OXKEEPER_PERSISTENT_CONF_DIR, value: /data/conf}
+            {{- if (.Values.auth).secretName }}
+            - {name: POD_NAME, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
+            - {name: JVMFLAGS, value: "-Djava.security.auth.login.config=/auth/jaas.conf -Dpod.host=$(POD_NAME).{{ include "oxkeeper.domain" . }}"}
+            {{- end }}
+            {{- if (.Values.auth).kerberos }}
+            - {name: KRB5_CONFIG, value: /auth/krb5.conf}
+            {{- end }}
           ports:
             {{- if include "oxkeeper.plain" . }}
             - {name: client, containerPort: {{ .Values.ports.client }}}
@@ -96,6 +103,9 @@ spec:
             - {name: data, mountPath: /data, subPath: data}
             - {name: data, mountPath: /datalog, subPath: datalog}
             - {name: logs, mountPath: /logs}
+            {{- if (.Values.auth).secretName }}
+            - {name: auth, mountPath: /auth, readOnly: true}
+            {{- end }}
             {{- if .Values.tls.secretName }}
             - {name: tls, mountPath: /tls, readOnly: true}
             {{- end }}
@@ -118,6 +128,10 @@ spec:
           configMap: {name: {{ include "oxkeeper.name" . }}}
         - name: logs
           emptyDir: {}
+        {{- with (.Values.auth).secretName }}
+        - name: auth
+          secret: {secretName: {{ . }}, defaultMode: 0440}
+        {{- end }}
         {{- with .Values.tls.secretName }}
         - name: tls
           secret: {secretName: {{ . }}, defaultMode: 0440}
