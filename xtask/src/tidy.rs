@@ -17,7 +17,7 @@ const EDGES: &[(&str, &[&str])] = &[
     ("oxkeeper-zab", &["types", "proto"]),
     ("oxkeeper-replica", &["types", "proto", "tree", "zab"]),
     ("oxkeeper-storage", &["types", "proto", "tree"]),
-    ("oxkeeper-client", &["types", "proto", "tls"]),
+    ("oxkeeper-client", &["types", "proto", "tls", "sasl"]),
     ("oxkeeper-recipes", &["client"]),
     ("oxkeeper-tls", &[]),
     ("oxkeeper-sasl", &[]),

@@ -52,6 +52,12 @@ impl Failure {
                 )
             }
             ClientError::SessionExpired { .. } => keeper_error(ErrorCode::SessionExpired, path),
+            ClientError::AuthFailed { scheme } if scheme.starts_with("sasl (") => {
+                format!(
+                    "{}: {scheme}; check the credentials and the server's log",
+                    keeper_error(ErrorCode::AuthFailed, path)
+                )
+            }
             ClientError::AuthFailed { .. } => keeper_error(ErrorCode::AuthFailed, path),
             ClientError::Unreachable { last, .. } => format!(
                 "{}: no server can be reached (last try: {last}){}",

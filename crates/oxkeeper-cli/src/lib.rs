@@ -65,6 +65,10 @@ fn start(words: Vec<String>, is_zkcli: bool) -> ExitCode {
         }
         Err(wrong) => return report(Failure::usage(wrong)).into(),
     };
+    let properties = match settings::Properties::gather(&options) {
+        Ok(properties) => properties,
+        Err(failure) => return report(failure).into(),
+    };
     // The session lives on a thread of its own, so that events are told and pings leave while a prompt waits on this one.
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build();
     let runtime = match runtime {
@@ -74,7 +78,8 @@ fn start(words: Vec<String>, is_zkcli: bool) -> ExitCode {
                 .into();
         }
     };
-    let code = runtime.block_on(Shell::start(options, runtime.handle().clone())).map_or_else(report, repl::run);
+    let code =
+        runtime.block_on(Shell::start(options, properties, runtime.handle().clone())).map_or_else(report, repl::run);
     // A session that lives on does so without a last word to the server.
     runtime.shutdown_background();
     ExitCode::from(code)

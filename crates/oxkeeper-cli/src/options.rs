@@ -24,6 +24,9 @@ Options:
   --waitforconnection          Wait up to the timeout for a session
   --client-configuration FILE  Read client properties from FILE
   -Dkey=value                  Set a client property, as CLIENT_JVMFLAGS does
+  --login USER[:PASSWORD]|kerberos|JAAS_FILE
+                               Log in with SASL; a missing password comes from
+                               OXKEEPER_PASSWORD or a prompt
   --tls-ca FILE                Use TLS and trust the CAs in this PEM file
   --tls-cert FILE              Client certificate (PEM), optionally with its key
   --tls-key FILE               Client key (PEM), if it is in a separate file
@@ -60,6 +63,8 @@ pub struct StartOptions {
     pub client_configuration: Option<PathBuf>,
     /// `-Dkey=value` of the command line.
     pub properties: BTreeMap<String, String>,
+    /// The value of `--login`, which may contain a password.
+    pub login: Option<String>,
     /// Files for TLS.
     pub tls: PemFiles,
     pub output: Output,
@@ -79,6 +84,7 @@ impl Default for StartOptions {
             wait_for_connection: false,
             client_configuration: None,
             properties: BTreeMap::new(),
+            login: None,
             tls: PemFiles::default(),
             output: Output::Simple,
             quiet: false,
@@ -110,6 +116,7 @@ impl StartOptions {
                 "-client-configuration" | "--client-configuration" => {
                     options.client_configuration = Some(value("a properties file")?.into())
                 }
+                "-login" | "--login" => options.login = Some(value("USER[:PASSWORD], kerberos or a JAAS file")?),
                 "--tls-ca" => options.tls.issuers = Some(value("a PEM file with CA certificates")?.into()),
                 "--tls-cert" => options.tls.certificate = Some(value("a PEM file with a certificate")?.into()),
                 "--tls-key" => options.tls.key = Some(value("a PEM file with a key")?.into()),
@@ -120,7 +127,7 @@ impl StartOptions {
                 job::WATCHDOG_OPTION => return Ok(Start::Watchdog(milliseconds(&value("milliseconds")?)?)),
                 "-h" | "-help" | "--help" => return Ok(Start::Help),
                 _ if word.starts_with("--") => {
-                    return Err(format!("unknown option {word}; see --help"));
+                    return Err(format!("unknown option {name}; see --help"));
                 }
                 _ => match word.strip_prefix("-D") {
                     Some(property) => {
@@ -129,7 +136,8 @@ impl StartOptions {
                     }
                     // Scripts may give some that the reference passes over in silence.
                     None if word.starts_with('-') => {
-                        terminal::report(&format!("ignoring unknown option {word}; see --help"));
+                        let name = word.split_once('=').map_or(name, |(name, _)| name);
+                        terminal::report(&format!("ignoring unknown option {name}; see --help"));
                     }
                     None => {
                         options.command = std::iter::once(word).chain(words).collect();

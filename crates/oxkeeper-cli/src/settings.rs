@@ -5,7 +5,7 @@ use crate::failure::Failure;
 use crate::options::StartOptions;
 use crate::terminal;
 use oxkeeper_client::tls::{Tls, TlsError, properties as tls};
-use oxkeeper_client::{Builder, Client, Tcp, Transport};
+use oxkeeper_client::{Builder, Client, Login, Tcp, Transport};
 use oxkeeper_config::{jvm, properties, read_text};
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -14,8 +14,6 @@ use std::time::Duration;
 
 const REQUEST_TIMEOUT: &str = "zookeeper.request.timeout";
 const MAX_BUFFER: &str = "jute.maxbuffer";
-const LOGIN: &str = "java.security.auth.login.config";
-const SASL: &str = "zookeeper.sasl.client";
 /// Switches of the reference's client that have no counterpart here, though somebody may count on them.
 const WITHOUT_EFFECT: &[&str] = &["zookeeper.disableAutoWatchReset", "zookeeper.shuffleDnsResponse"];
 
@@ -27,15 +25,18 @@ pub struct Properties {
     values: BTreeMap<String, String>,
     /// Connections are under TLS.
     tls: Option<Tls>,
+    login: Option<Login>,
+    /// Why the JAAS properties gave no login.
+    login_warning: Option<String>,
 }
 
 impl Properties {
-    /// All of this start.
+    /// Must run before any thread starts.
     pub fn gather(options: &StartOptions) -> Result<Properties, Failure> {
         let given: Vec<_> = options.properties.clone().into_iter().collect();
         let values = jvm::properties(jvm::CLIENT, &given, &jvm::process_variable)
             .map_err(|error| Failure::usage(error.to_string()))?;
-        let mut gathered = Properties { values, tls: None };
+        let mut gathered = Properties { values, ..Properties::default() };
         if let Some(file) = &options.client_configuration {
             gathered.take_file(file)?;
         }
@@ -45,7 +46,23 @@ impl Properties {
         if gathered.tls.is_none() && !gathered.values.contains_key(tls::SECURE) {
             gathered.check_plaintext()?;
         }
-        Ok(gathered)
+        // SAFETY: the shell has not started a thread yet.
+        unsafe { oxkeeper_client::login::export_krb5_config(&gathered.values) };
+        gathered.with_login(options.login.as_deref())
+    }
+
+    fn with_login(mut self, option: Option<&str>) -> Result<Properties, Failure> {
+        if let Some(option) = option {
+            let login = Login::from_option(option, &self.values, terminal::read_password);
+            self.login = Some(login.map_err(|error| Failure::usage(error.to_string()))?);
+            return Ok(self);
+        }
+        match Login::from_properties(&self.values) {
+            Ok(login) => self.login = login,
+            // As in ZooKeeper: JVMFLAGS often names a file that only the server may read.
+            Err(error) => self.login_warning = Some(format!("warning: connecting without SASL: {error}")),
+        }
+        Ok(self)
     }
 
     /// Catches properties that were meant to turn TLS on, but do not.
@@ -110,9 +127,10 @@ impl Properties {
             left_out.extend_from_slice(tls.warnings());
             builder = builder.transport(tls.clone());
         }
-        if self.values.contains_key(LOGIN) && self.values.get(SASL).is_none_or(|value| value != "false") {
-            left_out.push(format!("{LOGIN} requests SASL, which is not supported yet: connecting without it"));
+        if let Some(login) = &self.login {
+            builder = builder.login(login.clone());
         }
+        left_out.extend(self.login_warning.clone());
         Ok((builder, left_out))
     }
 
@@ -134,7 +152,7 @@ mod tests {
     use super::*;
 
     fn of(flags: &str) -> Properties {
-        Properties { values: properties::of_flags(flags).collect(), tls: None }
+        Properties { values: properties::of_flags(flags).collect(), ..Properties::default() }.with_login(None).unwrap()
     }
 
     #[test]

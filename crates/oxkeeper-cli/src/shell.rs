@@ -45,8 +45,7 @@ pub struct Shell {
 /// Start and end.
 impl Shell {
     /// Begins a session with the server of the options; does not wait for it unless they say so.
-    pub async fn start(options: StartOptions, runtime: Handle) -> Result<Shell, Failure> {
-        let properties = Properties::gather(&options)?;
+    pub async fn start(options: StartOptions, properties: Properties, runtime: Handle) -> Result<Shell, Failure> {
         let hosts = parse(&options.server)?;
         let printer = Printer::new(options.output, options.quiet);
         if options.command.is_empty() && terminal::is_interactive() {
@@ -210,6 +209,7 @@ async fn open(
             // Only a failed request reveals why the connection attempts fail.
             let cause = match timeout(CAUSE_TIMEOUT, client.exists("/")).await {
                 Ok(Err(ClientError::Unreachable { last, .. })) => format!(" (last try: {last})"),
+                Ok(Err(error @ ClientError::AuthFailed { .. })) => return Err(Failure::of(error, "/")),
                 _ => String::new(),
             };
             return Err(Failure::new(format!(

@@ -1,5 +1,6 @@
 //! What only a terminal gets: colours, names that can be pasted back, questions.
 
+use rustix::termios::{LocalModes, OptionalActions, tcgetattr, tcsetattr};
 use std::io::{IsTerminal, Write, stderr, stdin, stdout};
 
 /// Whether somebody types and reads. Otherwise all is as scripts know it from the reference.
@@ -11,6 +12,17 @@ pub fn is_interactive() -> bool {
 pub fn confirm(question: &str) -> bool {
     let answer = rustyline::DefaultEditor::new().and_then(|mut editor| editor.readline(question));
     answer.is_ok_and(|answer| ["y", "yes"].contains(&answer.trim().to_lowercase().as_str()))
+}
+
+/// Prompts without echo. `None` if standard input is not a terminal.
+pub fn read_password(user: &str) -> Option<String> {
+    let original = tcgetattr(stdin()).ok()?;
+    let mut silent = original.clone();
+    silent.local_modes = (silent.local_modes - LocalModes::ECHO) | LocalModes::ECHONL;
+    tcsetattr(stdin(), OptionalActions::Now, &silent).ok()?;
+    let line = write!(stderr(), "Password for {}: ", escaped(user)).ok().and_then(|()| stdin().lines().next());
+    tcsetattr(stdin(), OptionalActions::Now, &original).ok()?;
+    line?.ok()
 }
 
 /// How wide the terminal is now. `None` where the output goes elsewhere, or the terminal does not say.

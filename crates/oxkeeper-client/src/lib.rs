@@ -26,6 +26,7 @@
 //!
 //! * Locks, leader election, caches and queues: the `oxkeeper-recipes` crate, which interoperates with Apache Curator.
 //! * Connecting: [`ConnectString`] for the syntax, [`Builder`] for timeouts, credentials, [`Sasl`] and [`SrvLookup`].
+//! * DIGEST-MD5 and Kerberos: `Login`, enabled by the `sasl` feature.
 //! * TLS: the `tls` module, enabled by the `tls` feature. Custom connections: [`Transport`].
 //! * Watches: [`Watch`] and [`WatchStream`] for persistent watches, [`OneShotWatch`] for a single event.
 //! * Errors: [`ClientError`]. After a failed write, check [`ClientError::may_have_happened`].
@@ -38,6 +39,7 @@
 #![warn(missing_docs)]
 
 mod addresses;
+mod authenticator;
 pub mod blocking;
 mod client;
 #[expect(
@@ -47,6 +49,8 @@ mod client;
 pub mod core;
 mod error;
 pub mod four_letter;
+#[cfg(feature = "sasl")]
+pub mod login;
 #[cfg(feature = "tls")]
 pub mod tls;
 
@@ -57,6 +61,8 @@ pub use crate::core::session::{Event, SessionState, WatchEvent};
 pub use crate::core::watches::WatchKind;
 pub use client::*;
 pub use error::ClientError;
+#[cfg(feature = "sasl")]
+pub use login::{Login, LoginError};
 pub use oxkeeper_proto::client::{EventType, MultiOp, MultiResult, Password};
 pub use oxkeeper_types::{Acl, CreateMode, ErrorCode, Id, OpCode, Perms, SessionId, Stat, Zxid};
 

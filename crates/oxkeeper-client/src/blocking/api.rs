@@ -1,6 +1,7 @@
 //! [`Client`]: a method for each operation, that sends and waits. Adds and strips the chroot; holds no protocol state.
 
 use crate::ClientError;
+use crate::authenticator::Authenticator;
 use crate::blocking::driver::{Driver, Options, Pending};
 use crate::core::call::{self, Call};
 use crate::core::hosts::ConnectString;
@@ -28,11 +29,23 @@ impl Client {
         Ok(client)
     }
 
+    /// Like [`Client::connect`], and logs in with SASL on every connection.
+    #[cfg(feature = "sasl")]
+    pub fn connect_with_login(servers: &str, options: Options, login: crate::Login) -> Result<Client, ClientError> {
+        let client = Client::spawn(servers, options, Some(Box::new(login)))?;
+        client.driver.wait_connected()?;
+        Ok(client)
+    }
+
     /// Like [`Client::connect`], without waiting: calls wait for the connection instead.
     pub fn start(servers: &str, options: Options) -> Result<Client, ClientError> {
+        Client::spawn(servers, options, None)
+    }
+
+    fn spawn(servers: &str, options: Options, login: Option<Box<dyn Authenticator>>) -> Result<Client, ClientError> {
         let connect = ConnectString::parse(servers)?;
         let auth = options.auth.clone();
-        let (driver, threads) = Driver::start(&connect, options)?;
+        let (driver, threads) = Driver::start(&connect, options, login)?;
         let client = Client { driver, threads: Mutex::new(threads), chroot: connect.chroot };
         for (scheme, data) in auth {
             drop(client.driver.send(call::auth(&scheme, &data))?);

@@ -3,6 +3,7 @@
 
 use crate::ClientError;
 use crate::addresses::{Addresses, Target};
+use crate::authenticator::{self, Authenticator};
 use crate::core::call::{Call, Reply, ReplyReader};
 use crate::core::hosts::{ConnectString, Hosts, Servers};
 use crate::core::session::*;
@@ -11,12 +12,15 @@ use oxkeeper_types::{Millis, SessionId};
 use std::collections::{HashMap, VecDeque};
 use std::io::{self, Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpStream, ToSocketAddrs};
+use std::sync::mpsc::{RecvTimeoutError, channel};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 /// Events kept for a caller that does not read them; the oldest go first.
 const EVENTS_WAITING_MAX: usize = 1 << 20;
+/// How often a client that waits for the KDC checks whether it was dropped.
+const STOP_POLL: Duration = Duration::from_millis(100);
 
 /// Settings of a blocking client.
 #[derive(Clone)]
@@ -150,6 +154,7 @@ pub(crate) struct Driver {
     /// Taken to write; never waited for while holding `state`.
     writer: Mutex<Option<Box<dyn Write + Send>>>,
     options: Options,
+    login: Option<Box<dyn Authenticator>>,
     hosts: String,
     started: Instant,
 }
@@ -160,7 +165,11 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 impl Driver {
-    pub fn start(connect: &ConnectString, options: Options) -> Result<(Arc<Driver>, Vec<JoinHandle<()>>), ClientError> {
+    pub fn start(
+        connect: &ConnectString,
+        options: Options,
+        login: Option<Box<dyn Authenticator>>,
+    ) -> Result<(Arc<Driver>, Vec<JoinHandle<()>>), ClientError> {
         let Servers::Hosts(servers) = &connect.servers else {
             let reason = "the blocking client does not support dns-srv://".to_string();
             return Err(ClientError::ConnectString { text: connect.servers.to_string(), reason });
@@ -189,6 +198,7 @@ impl Driver {
             changed: Condvar::new(),
             writer: Mutex::new(None),
             options,
+            login,
             hosts: connect.servers.to_string(),
             started: Instant::now(),
         });
@@ -276,7 +286,7 @@ impl Driver {
             Some(address) => self.options.connector.connect_address(host, address, timeout),
             None => self.options.connector.connect(host, *port, timeout),
         };
-        match connected {
+        match connected.and_then(|wire| self.prepare_login(target).map(|()| wire)) {
             Ok(wire) => {
                 if self.serve(wire, &target.to_string()) {
                     hosts.connected();
@@ -289,6 +299,21 @@ impl Driver {
                 }
             }
         }
+    }
+
+    fn prepare_login(&self, target: &Target) -> io::Result<()> {
+        let Some(login) = &self.login else { return Ok(()) };
+        let (sender, receiver) = channel();
+        login.prepare(target, Box::new(move |prepared| drop(sender.send(prepared))));
+        let prepared = loop {
+            match receiver.recv_timeout(STOP_POLL) {
+                Err(RecvTimeoutError::Timeout) if !self.look(Session::state).is_final() => {
+                    lock(&self.state).last_failure = authenticator::WAITING.to_owned();
+                }
+                result => break result.ok(),
+            }
+        };
+        self.deliver(|session| authenticator::install(session, prepared)).map_err(io::Error::other)
     }
 
     /// Reads one connection to its end. True where it got as far as a session.
@@ -412,7 +437,7 @@ impl Driver {
             match state.session.state() {
                 SessionState::Connected | SessionState::ConnectedReadOnly => return Ok(()),
                 SessionState::Expired => return Err(ClientError::SessionExpired { session: state.session.id() }),
-                SessionState::AuthFailed => return Err(ClientError::AuthFailed { scheme: String::new() }),
+                SessionState::AuthFailed => return Err(state.session.end_reason()),
                 SessionState::Closed => return Err(ClientError::Closed),
                 SessionState::Disconnected | SessionState::Handshake => {}
             }

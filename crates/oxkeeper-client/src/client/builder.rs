@@ -6,6 +6,7 @@ use super::transport::{Tcp, Transport};
 use super::{Client, Handle, connection, shared::Shared};
 use crate::ClientError;
 use crate::addresses::Addresses;
+use crate::authenticator::Authenticator;
 use crate::core::call;
 use crate::core::hosts::ConnectString;
 use crate::core::sasl::Sasl;
@@ -46,6 +47,7 @@ pub struct Builder {
     transport: Arc<dyn Transport>,
     srv_lookup: Arc<dyn SrvLookup>,
     sasl: Option<Arc<dyn Fn() -> Box<dyn Sasl> + Send + Sync>>,
+    login: Option<Arc<dyn Authenticator>>,
 }
 
 impl Default for Builder {
@@ -63,6 +65,7 @@ impl Default for Builder {
             transport: Arc::new(Tcp),
             srv_lookup: Arc::new(Dns::default()),
             sasl: None,
+            login: None,
         }
     }
 }
@@ -136,6 +139,12 @@ impl Builder {
         self.sasl = Some(Arc::new(mechanism));
         self
     }
+    /// Logs in with DIGEST-MD5 or Kerberos on every connection. Takes precedence over [`Builder::sasl`].
+    #[cfg(feature = "sasl")]
+    pub fn login(mut self, login: crate::Login) -> Builder {
+        self.login = Some(Arc::new(login));
+        self
+    }
     /// Sets the transport (default: TCP). For TLS, enable the `tls` feature and pass a `tls::Tls`.
     pub fn transport(mut self, transport: impl Transport) -> Builder {
         self.transport = Arc::new(transport);
@@ -181,7 +190,13 @@ impl Builder {
             shared.submit_silently(call::auth(scheme, data).request);
         }
         let runtime = tokio::runtime::Handle::current();
-        runtime.spawn(connection::run(shared.clone(), source, Addresses::new(!self.in_order), self.transport));
+        runtime.spawn(connection::run(
+            shared.clone(),
+            source,
+            Addresses::new(!self.in_order),
+            self.transport,
+            self.login,
+        ));
         Ok(Client { handle: Arc::new(Handle { shared, runtime }), chroot: servers.chroot.as_str().into() })
     }
 }

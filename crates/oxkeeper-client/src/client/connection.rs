@@ -4,6 +4,7 @@ use super::shared::Shared;
 use super::source::Source;
 use super::transport::{Connecting, Connection, Transport};
 use crate::addresses::{Addresses, Target};
+use crate::authenticator::{self, Authenticator};
 use crate::core::hosts::Hosts;
 use crate::core::session::SessionState;
 use std::future::{Future, poll_fn};
@@ -39,7 +40,13 @@ struct Served {
 }
 
 /// Until the session ends.
-pub async fn run(shared: Arc<Shared>, mut source: Source, mut addresses: Addresses, transport: Arc<dyn Transport>) {
+pub async fn run(
+    shared: Arc<Shared>,
+    mut source: Source,
+    mut addresses: Addresses,
+    transport: Arc<dyn Transport>,
+    login: Option<Arc<dyn Authenticator>>,
+) {
     loop {
         // An unresponsive server gets a third of the session timeout.
         let limit = Duration::from_millis((shared.lock().session.silence_ms_max() / 2).max(50) as u64);
@@ -58,7 +65,7 @@ pub async fn run(shared: Arc<Shared>, mut source: Source, mut addresses: Address
         };
         let failure = match target {
             Err(why) => Some(why),
-            Ok(target) => match attend(&shared, within(limit, connect(&target, &*transport))).await {
+            Ok(target) => match attend(&shared, open(&shared, &target, &*transport, login.as_deref(), limit)).await {
                 None => return,
                 Some(Err(error)) => addresses.failed(&target, &error).then(|| format!("{target}: {error}")),
                 Some(Ok(connection)) => {
@@ -106,6 +113,26 @@ async fn next_server(shared: &Shared, source: &mut Source, limit: Duration) -> O
             return Some(server);
         }
     }
+}
+
+/// Connects, then prepares the login. The Kerberos library has its own timeouts; giving up earlier would pile up threads.
+async fn open(
+    shared: &Shared,
+    target: &Target,
+    transport: &dyn Transport,
+    login: Option<&dyn Authenticator>,
+    limit: Duration,
+) -> io::Result<Box<dyn Connection>> {
+    let connection = within(limit, connect(target, transport)).await?;
+    if let Some(login) = login {
+        let (sender, receiver) = tokio::sync::oneshot::channel();
+        login.prepare(target, Box::new(|prepared| drop(sender.send(prepared))));
+        let earlier = std::mem::replace(&mut shared.lock().last_failure, authenticator::WAITING.to_owned());
+        let prepared = receiver.await.ok();
+        shared.lock().last_failure = earlier;
+        shared.step(|session, _| authenticator::install(session, prepared)).map_err(io::Error::other)?;
+    }
+    Ok(connection)
 }
 
 fn connect<'a>(target: &'a Target, transport: &'a dyn Transport) -> Connecting<'a> {

@@ -141,8 +141,12 @@ impl Session {
 
     /// Starts every connection with a SASL exchange.
     pub fn with_sasl(mut self, mechanism: Box<dyn Sasl>) -> Session {
-        self.sasl = Some(Mechanism(mechanism));
+        self.set_sasl(mechanism);
         self
+    }
+
+    pub(crate) fn set_sasl(&mut self, mechanism: Box<dyn Sasl>) {
+        self.sasl = Some(Mechanism(mechanism));
     }
 
     pub fn state(&self) -> SessionState {
@@ -430,7 +434,7 @@ impl Session {
         Ok(())
     }
 
-    fn refuse(&mut self, scheme: String) {
+    pub(crate) fn refuse(&mut self, scheme: String) {
         self.refused = scheme;
         self.end(SessionState::AuthFailed);
     }
