@@ -41,8 +41,7 @@ impl Properties {
             gathered.take_file(file)?;
         }
         let wrong = |error: TlsError| Failure::usage(error.to_string());
-        let wanted = tls::wanted(&|key| gathered.values.get(key).cloned(), &options.tls).map_err(wrong)?;
-        gathered.tls = wanted.map(Tls::with_options).transpose().map_err(wrong)?;
+        gathered.tls = Tls::from_properties(&|key| gathered.values.get(key).cloned(), &options.tls).map_err(wrong)?;
         if gathered.tls.is_none() && !gathered.values.contains_key(tls::SECURE) {
             gathered.check_plaintext()?;
         }

@@ -51,6 +51,10 @@ impl Tls {
     pub fn with_options(options: Options) -> Result<Tls, TlsError> {
         Context::for_client(options, Reload::WhenChanged).map(|context| Tls(Arc::new(context)))
     }
+    /// Reads ZooKeeper's client properties, including `zookeeper.ssl.crl`. `None` if neither they nor `files` request TLS.
+    pub fn from_properties(find: &properties::Find, files: &properties::PemFiles) -> Result<Option<Tls>, TlsError> {
+        Ok(properties::context(find, files, Reload::WhenChanged)?.map(|context| Tls(Arc::new(context))))
+    }
     /// Uses a `rustls` configuration as it is.
     pub fn with_config(config: Arc<rustls::ClientConfig>) -> Tls {
         Tls(Arc::new(Context::of_client(config)))

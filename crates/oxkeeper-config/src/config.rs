@@ -82,6 +82,11 @@ impl Config {
         Config::load(&inputs, &mut |_| Ok(None))
     }
 
+    /// `crl.location` of the TLS settings with this prefix: `ssl.` or `ssl.quorum.`.
+    pub fn crl_file(&self, prefix: &str) -> Option<&std::path::Path> {
+        self.properties.get(&format!("zookeeper.{prefix}crl.location")).map(AsRef::as_ref)
+    }
+
     /// `slowRequestThresholdMs`; zero turns the slow-request log off.
     pub fn slow_request_threshold(&self) -> Duration {
         let configured = self.properties.get(SLOW_REQUEST_PROPERTY).and_then(|ms| ms.parse().ok());
@@ -134,6 +139,9 @@ impl Config {
         }
         // Kept as a property, because a new field would break programs that construct a `Config`.
         let (mut properties, slow_ms) = (leftovers(&r.sources), r.int("slowRequestThresholdMs")?);
+        for key in ["ssl.crl.location", "ssl.quorum.crl.location"] {
+            properties.extend(r.path(key).map(|path| (format!("zookeeper.{key}"), path.display().to_string())));
+        }
         if slow_ms != SLOW_REQUEST_MS_DEFAULT {
             properties.insert(SLOW_REQUEST_PROPERTY.into(), slow_ms.to_string());
         }

@@ -14,8 +14,7 @@ use std::sync::Arc;
 pub fn of_user(files: &PemFiles, is_secure: bool) -> Result<Tls, String> {
     let flags = flags(&Environment::new(Vec::new()), jvm::CLIENT)?;
     let find = |key: &str| if is_secure && key == SECURE { Some("true".into()) } else { flags.get(key).cloned() };
-    let wanted = client::wanted(&find, files).map_err(|error| error.to_string())?;
-    wanted.map(|options| finish(Context::for_client(options, Reload::Never))).transpose()
+    client::context(&find, files, Reload::Never).transpose().map(finish).transpose()
 }
 
 /// For `status`: as the flags for clients say; if they say nothing of TLS, as [`of_server`].
@@ -24,8 +23,8 @@ pub fn of_script(environment: &Environment, config: &ZooCfg) -> Result<Tls, Stri
     if !flags.keys().any(|key| key.starts_with(PREFIX)) {
         return of_server(environment, config);
     }
-    let options = client::options(&|key| flags.get(key).cloned()).map_err(|error| error.to_string())?;
-    finish(Context::for_client(options, Reload::Never)).map(Some)
+    let find = |key: &str| if key == SECURE { Some("true".into()) } else { flags.get(key).cloned() };
+    client::context(&find, &PemFiles::default(), Reload::Never).transpose().map(finish).transpose()
 }
 
 /// For a probe beside the server, which has no certificate of its own: it shows the server's, whose issuer the server most likely trusts. Whoever
@@ -36,7 +35,7 @@ pub fn of_server(environment: &Environment, config: &ZooCfg) -> Result<Tls, Stri
         let own = key.strip_prefix("zookeeper.").and_then(|key| config.value(key));
         own.map(str::to_owned).or_else(|| flags.get(key).cloned())
     };
-    let options = client::options(&find).map_err(|error| error.to_string())?;
+    let options = client::options(&client::without_crls(&find)).map_err(|error| error.to_string())?;
     let probe = Context::for_probe(options.clone()).or_else(|error| {
         // The server may go on with what it has read before, and its refusal is an answer, too.
         note(&format!("{error}; probing without a client certificate"));

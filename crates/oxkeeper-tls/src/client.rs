@@ -2,14 +2,16 @@
 //!
 //! Must not know where the properties stand: each caller finds them in its own way.
 
-use crate::TlsError;
 use crate::options::{Options, StoreFile, StoreKind};
+use crate::{Context, Reload, TlsError};
 use std::path::PathBuf;
 
 /// Whether there is to be TLS at all.
 pub const SECURE: &str = "zookeeper.client.secure";
 /// What all others begin with.
 pub const PREFIX: &str = "zookeeper.ssl.";
+const CRL: &str = "zookeeper.ssl.crl";
+const CRL_FILE: &str = "zookeeper.ssl.crl.location";
 
 /// Finds the value of a property.
 pub type Find<'a> = dyn Fn(&str) -> Option<String> + 'a;
@@ -22,6 +24,26 @@ pub struct PemFiles {
     /// Who we are; the key may be in the same file.
     pub certificate: Option<PathBuf>,
     pub key: Option<PathBuf>,
+}
+
+/// Loads what [`wanted`] finds. Unlike [`Options`], the result can honour `zookeeper.ssl.crl` and `zookeeper.ssl.crl.location`.
+pub fn context(find: &Find, files: &PemFiles, reload: Reload) -> Result<Option<Context>, TlsError> {
+    let Some(options) = wanted(&without_crls(find), files)? else { return Ok(None) };
+    let (context, file) = (Context::for_client(options, reload)?, crl_file(find));
+    if is_true(find, CRL, false)? || file.is_some() {
+        context.with_crls(file.as_deref()).map(Some)
+    } else {
+        Ok(Some(context))
+    }
+}
+
+/// Hides the revocation settings, which [`options`] refuses.
+pub fn without_crls<'a>(find: &'a Find<'a>) -> impl Fn(&str) -> Option<String> + 'a {
+    move |key| find(key).filter(|_| key != CRL && key != CRL_FILE)
+}
+
+fn crl_file(find: &Find) -> Option<PathBuf> {
+    find(CRL_FILE).filter(|path| !path.is_empty()).map(PathBuf::from)
 }
 
 /// What a user has asked for, by properties, by files, or by both: then the files count. `None`: no TLS.
@@ -92,13 +114,15 @@ fn of_system() -> Option<StoreFile> {
 
 /// Without these somebody would be believed whom the user does not want to be.
 fn check(find: &Find) -> Result<(), TlsError> {
-    for name in ["crl", "ocsp"] {
-        let key = format!("{PREFIX}{name}");
-        if is_true(find, &key, false)? {
-            return Err(TlsError::Settings(format!(
-                "{key}=true: revocation checks are not supported; remove this setting"
-            )));
-        }
+    let unchecked = |setting| format!("{setting}: this program does not check revocation lists; remove this setting");
+    if is_true(find, CRL, false)? {
+        return Err(TlsError::Settings(unchecked(format!("{CRL}=true"))));
+    }
+    if crl_file(find).is_some() {
+        return Err(TlsError::Settings(unchecked(CRL_FILE.into())));
+    }
+    if is_true(find, &format!("{PREFIX}ocsp"), false)? {
+        return Err(TlsError::Settings(format!("{PREFIX}ocsp=true: OCSP is not supported; use {CRL}=true instead")));
     }
     let key = format!("{PREFIX}context.supplier.class");
     match find(&key) {

@@ -4,9 +4,11 @@
 //! Sessions are not resumed: each handshake is judged by the stores as they are now, and connections last long.
 
 use crate::default_provider;
+use crate::expiry::{self, Lifetime};
 use crate::keys::Keys;
 use crate::options::{ClientAuth, Options, StoreFile};
-use crate::trust::rules::Role;
+use crate::revocation::Revocation;
+use crate::trust::rules::{self, Role};
 use crate::trust::{OfAnybody, OfClients, OfServer, Trust};
 use crate::{TlsError, describe, store};
 use rustls::client::Resumption;
@@ -42,6 +44,7 @@ pub struct Context {
     /// `None`: nobody looks.
     watch: Option<Mutex<Watch>>,
     pub(crate) one_frame_per_record: bool,
+    revocation: Option<Arc<Revocation>>,
 }
 
 /// The certificate that a server presents, for preflight checks.
@@ -70,7 +73,7 @@ struct Watch {
 }
 
 /// Changes with the file: modified when, how long, which.
-type Stamp = Option<(i64, i64, u64, u64)>;
+pub(crate) type Stamp = Option<(i64, i64, u64, u64)>;
 
 impl Context {
     /// For the accepting side: there has to be a key store, and a trust store if client certificates are required.
@@ -99,21 +102,68 @@ impl Context {
     /// For the dialling side, with settings that are ready.
     pub fn of_client(config: Arc<ClientConfig>) -> Context {
         let loaded = RwLock::new(Loaded { server: None, client: Some(config), keys: None, trust: None });
-        Context { options: Options::new(""), warnings: Vec::new(), loaded, watch: None, one_frame_per_record: false }
+        Context {
+            options: Options::new(""),
+            warnings: Vec::new(),
+            loaded,
+            watch: None,
+            revocation: None,
+            one_frame_per_record: false,
+        }
     }
 
     fn load(options: Options, reload: Reload, accepts: bool, dials: bool) -> Result<Context, TlsError> {
         let watch = (reload == Reload::WhenChanged)
             .then(|| Mutex::new(Watch { looked: Instant::now(), stamps: stamps(&options) }));
         let mut warnings = Vec::new();
-        let loaded = RwLock::new(Loaded::new(&options, accepts, dials, &mut warnings)?);
-        Ok(Context { options, warnings, loaded, watch, one_frame_per_record: false })
+        let loaded = RwLock::new(Loaded::new(&options, None, accepts, dials, &mut warnings)?);
+        Ok(Context { options, warnings, loaded, watch, revocation: None, one_frame_per_record: false })
     }
 
     /// Makes each [`Stream`](crate::Stream) start a new TLS record for every length-prefixed frame that it sends, as ZooKeeper does.
     /// Clients such as kazoo poll the socket between frames, and miss one that their TLS library has already buffered.
     pub fn with_one_frame_per_record(self) -> Context {
         Context { one_frame_per_record: true, ..self }
+    }
+
+    /// Rejects a peer unless current revocation lists clear its chain. The lists come from `file` (PEM or DER) and from the
+    /// certificates' distribution points, and are reloaded in the background.
+    ///
+    /// This call downloads the lists that our own chain names. A handshake that needs another one fails while it is downloading,
+    /// except on a client with [`Reload::Never`], which is taken for a short-lived tool and waits.
+    pub fn with_crls(mut self, file: Option<&Path>) -> Result<Context, TlsError> {
+        let (Loaded { server, keys, .. }, key) = (self.current(), self.options.key("crl.location"));
+        let may_block = server.is_none() && self.watch.is_none();
+        let revocation = Revocation::new(key.clone(), file, may_block).map_err(TlsError::Settings)?;
+        let chain = keys.iter().flat_map(|keys| &keys.default_for(Role::Server).certified.cert);
+        let with_source = chain.filter_map(|der| rules::parse(der).ok()).filter(|own| revocation.prefetch(own)).count();
+        if with_source == 0 && server.is_some() {
+            self.warnings.push(format!(
+                "{key} is not set, so certificates without a CRL distribution point, like this server's, are rejected"
+            ));
+        }
+        self.revocation = Some(Arc::new(revocation));
+        self.reload()?;
+        Ok(self)
+    }
+
+    /// One message for each presented certificate and each loaded CRL that has expired at `now` or soon will.
+    pub fn expiry_warnings(&self, now: UnixTime) -> Vec<String> {
+        let (keys, key) = (self.current().keys, self.options.key("keyStore"));
+        let presented = keys.iter().flat_map(|keys| [Role::Server, Role::Client].map(|role| keys.default_for(role)));
+        let certificates = presented.flat_map(|key| &key.certified.cert).filter_map(|der| rules::parse(der).ok());
+        let lifetimes = certificates.map(|certificate| Lifetime::of_certificate(&certificate, &key));
+        let lifetimes = lifetimes.chain(self.revocation.iter().flat_map(|revocation| revocation.lifetimes()));
+        let mut warnings: Vec<_> = lifetimes.filter_map(|lifetime| lifetime.warning(now)).collect();
+        warnings.sort();
+        warnings.dedup();
+        warnings
+    }
+
+    /// Starts a thread that logs [`Context::expiry_warnings`] for as long as the context lives.
+    pub fn log_expiry_warnings(self: &Arc<Context>) -> std::io::Result<()> {
+        let context = Arc::downgrade(self);
+        std::thread::Builder::new().name("tls-expiry".into()).spawn(move || expiry::watch(&context)).map(drop)
     }
 
     /// `None` without a key store.
@@ -141,7 +191,7 @@ impl Context {
     pub fn certificate_expiry(&self) -> Option<i64> {
         let keys = self.current().keys?;
         let chain = keys.default_for(Role::Server).certified.cert.iter();
-        chain.filter_map(|der| Some(crate::trust::rules::parse(der).ok()?.validity().not_after.timestamp())).min()
+        chain.filter_map(|der| Some(rules::parse(der).ok()?.validity().not_after.timestamp())).min()
     }
 
     /// For the next connection that is accepted.
@@ -177,17 +227,20 @@ impl Context {
             return;
         }
         watch.stamps = stamps;
+        match self.reload() {
+            Ok(()) => tracing::info!("reloaded the {}* key store and trust store", self.options.prefix),
+            Err(error) => tracing::warn!("{error}; keeping the previous certificates"),
+        }
+    }
+
+    fn reload(&self) -> Result<(), TlsError> {
         let (accepts, dials) = {
             let loaded = self.loaded.read().unwrap_or_else(PoisonError::into_inner);
             (loaded.server.is_some(), loaded.client.is_some())
         };
-        match Loaded::new(&self.options, accepts, dials, &mut Vec::new()) {
-            Ok(loaded) => {
-                *self.loaded.write().unwrap_or_else(PoisonError::into_inner) = loaded;
-                tracing::info!("reloaded the {}* key store and trust store", self.options.prefix);
-            }
-            Err(error) => tracing::warn!("{error}; keeping the previous certificates"),
-        }
+        let loaded = Loaded::new(&self.options, self.revocation.clone(), accepts, dials, &mut Vec::new())?;
+        *self.loaded.write().unwrap_or_else(PoisonError::into_inner) = loaded;
+        Ok(())
     }
 }
 
@@ -198,13 +251,19 @@ fn stamps(options: &Options) -> Vec<Stamp> {
     files.chain(passwords).map(|path| stamp(&path)).collect()
 }
 
-fn stamp(path: &Path) -> Stamp {
+pub(crate) fn stamp(path: &Path) -> Stamp {
     let of = std::fs::metadata(path).ok()?;
     Some((of.mtime(), of.mtime_nsec(), of.size(), of.ino()))
 }
 
 impl Loaded {
-    fn new(options: &Options, accepts: bool, dials: bool, warnings: &mut Vec<String>) -> Result<Loaded, TlsError> {
+    fn new(
+        options: &Options,
+        revocation: Option<Arc<Revocation>>,
+        accepts: bool,
+        dials: bool,
+        warnings: &mut Vec<String>,
+    ) -> Result<Loaded, TlsError> {
         let provider = Arc::new(CryptoProvider { cipher_suites: suites(options, warnings)?, ..default_provider() });
         let versions = versions(options, warnings)?;
         let trust = match &options.trust_store {
@@ -212,7 +271,7 @@ impl Loaded {
                 return Err(missing(options, "trustStore.location", "the CA certificates to trust"));
             }
             None => None,
-            Some(file) => Some(Arc::new(trust(options, file, provider.clone())?)),
+            Some(file) => Some(Arc::new(trust(options, file, provider.clone())?.with_revocation(revocation))),
         };
         if trust.is_none() && options.client_auth == ClientAuth::Want {
             let key = options.key("trustStore.location");

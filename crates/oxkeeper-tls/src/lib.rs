@@ -17,11 +17,13 @@
 
 pub mod client;
 pub mod context;
+mod expiry;
 mod explain;
 mod keys;
 pub mod names;
 pub mod options;
 mod provider;
+mod revocation;
 pub mod store;
 pub mod stream;
 pub mod subject;

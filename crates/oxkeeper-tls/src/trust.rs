@@ -7,6 +7,7 @@ mod path;
 pub(crate) mod rules;
 pub(crate) mod signature;
 
+use crate::revocation::Revocation;
 use crate::{names, subject};
 use rules::Role;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
@@ -25,12 +26,13 @@ pub struct Trust {
     /// Sent to clients. Includes pinned certificates, since a Java client presents one only if it is listed.
     subjects: Vec<DistinguishedName>,
     provider: Arc<CryptoProvider>,
+    revocation: Option<Arc<Revocation>>,
 }
 
 impl Trust {
     /// Fails if none of the certificates can be parsed.
     pub fn new(certificates: Vec<CertificateDer<'static>>, provider: Arc<CryptoProvider>) -> Result<Trust, String> {
-        let mut trust = Trust { certificates: Vec::new(), subjects: Vec::new(), provider };
+        let mut trust = Trust { certificates: Vec::new(), subjects: Vec::new(), provider, revocation: None };
         for der in certificates {
             let Ok(certificate) = rules::parse(&der) else { continue };
             trust.subjects.push(certificate.subject().as_raw().to_vec().into());
@@ -40,6 +42,10 @@ impl Trust {
             return Err("none of its certificates is valid X.509".to_owned());
         }
         Ok(trust)
+    }
+
+    pub(crate) fn with_revocation(self, revocation: Option<Arc<Revocation>>) -> Trust {
+        Trust { revocation, ..self }
     }
 
     pub(crate) fn check(

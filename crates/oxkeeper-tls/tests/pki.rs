@@ -1,5 +1,8 @@
 //! Certificate chains and key stores made by OpenSSL and keytool (`pki/make`), with Java 17's verdicts (`pki/Verdicts.java`).
 
+#[path = "pki/revocation.rs"]
+mod revocation;
+
 use oxkeeper_tls::default_provider;
 use oxkeeper_tls::trust::{OfClients, OfServer, Trust};
 use oxkeeper_tls::{ClientAuth, Context, Options, Reload, StoreFile, Stream, describe, store, subject};
@@ -153,7 +156,7 @@ fn options(key_store: &str) -> Options {
 }
 
 /// Returns the subjects that the client and the server presented, or the server's error.
-fn handshake(client: Context, server: Context) -> std::io::Result<[Option<String>; 2]> {
+fn handshake(client: Context, server: impl Into<Arc<Context>>) -> std::io::Result<[Option<String>; 2]> {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let socket = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
     let client = Stream::connect(socket, &client.into(), "localhost", None).unwrap();

@@ -151,8 +151,8 @@ fn the_shell_obeys_the_properties_of_zookeepers_and_has_a_short_way() {
         code == 2 && said.starts_with("zookeeper.ssl.trustStore: ") && said.contains("password is wrong"),
         "{said}"
     );
-    let (code, _, said) = run(&ls, &format!("{flags} -Dzookeeper.ssl.crl=true"));
-    assert!(code == 2 && said.starts_with("zookeeper.ssl.crl=true: "), "{said}");
+    let (code, _, said) = run(&ls, &format!("{flags} -Dzookeeper.ssl.ocsp=true"));
+    assert!(code == 2 && said.starts_with("zookeeper.ssl.ocsp=true: "), "{said}");
 }
 
 #[test]

@@ -1,5 +1,5 @@
 # shellcheck shell=bash disable=SC2154
-# Moves a plaintext ensemble of three to TLS, then rotates a certificate.
+# Moves a plaintext ensemble of three to TLS, then rotates and revokes a certificate.
 command -v openssl >/dev/null || skip "openssl is not installed"
 
 all_serving() { serving 1 && serving 2 && serving 3; }
@@ -68,3 +68,16 @@ zk set /secret changed
 section "Rotate certificates"
 eventually presents zk1.pem
 [ "$(zk --quiet get /secret)" = changed ] || fail "the owner cannot read /secret after the rotation"
+
+check_revocation() {
+  section "Revoke certificates" 1
+  configure "Revoke certificates"
+}
+is_revoked() { ! oxkeeper 4lw localhost "$(port 2281)" srvr --tls-ca server-ca.pem --tls-cert "$1"; }
+roll check_revocation
+CLIENT_JVMFLAGS=-Dzookeeper.ssl.crl.location=crls.pem zk set /secret checked
+section "Revoke certificates" 2
+eventually is_revoked app.pem
+! is_revoked zk2.pem || fail "a certificate that is not revoked was rejected"
+sed '/^clientPort/d' "$root/etc/oxkeeper/zoo.cfg" >tls-only.cfg
+oxkeeper healthcheck --ready --config tls-only.cfg

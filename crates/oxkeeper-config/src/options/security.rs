@@ -66,8 +66,13 @@ macro_rules! tls_rows {
             g(
                 concat!($prefix, "crl"),
                 flag(false),
-                "Check certificate revocation lists. \
-         Difference: Unsupported: true stops a server that uses TLS from starting.",
+                "Check certificates against the revocation lists at their distribution points. \
+         Difference: http and file URLs only.",
+            ),
+            g(
+                concat!($prefix, "crl.location"),
+                path(),
+                "File with revocation lists, reloaded when it changes; implies crl=true. Difference: Oxkeeper only.",
             ),
             g(
                 concat!($prefix, "ocsp"),
@@ -90,8 +95,8 @@ macro_rules! tls_rows {
 }
 
 const STORE_TYPES: &[&str] = &["", "JKS", "PEM", "PKCS12", "BCFKS"];
-const CLIENT_TLS: [OptionDef; 19] = tls_rows!("ssl.", false);
-const QUORUM_TLS: [OptionDef; 19] = tls_rows!("ssl.quorum.", true);
+const CLIENT_TLS: [OptionDef; 20] = tls_rows!("ssl.", false);
+const QUORUM_TLS: [OptionDef; 20] = tls_rows!("ssl.quorum.", true);
 
 const REST: [OptionDef; 45] = [
     g(
@@ -168,14 +173,14 @@ const REST: [OptionDef; 45] = [
     g("ssl.quorum.sslProvider", TEXT, "Java TLS provider for the quorum.").jvm(),
 ];
 
-const fn join() -> [OptionDef; 83] {
-    let mut rows = [REST[0]; 83];
+const fn join() -> [OptionDef; 85] {
+    let mut rows = [REST[0]; 85];
     let mut at = 0;
     while at < rows.len() {
         rows[at] = match at {
             0..45 => REST[at],
-            45..64 => CLIENT_TLS[at - 45],
-            _ => QUORUM_TLS[at - 64],
+            45..65 => CLIENT_TLS[at - 45],
+            _ => QUORUM_TLS[at - 65],
         };
         at += 1;
     }

@@ -212,7 +212,7 @@ fn tls_is_set_up_as_the_reference_does_and_what_cannot_be_had_is_refused() {
     assert_eq!((dials, plain_too, of.server_names, of.client_names), (false, true, true, true));
 
     for (line, why) in [
-        ("ssl.crl=true", "revocation lists are not supported"),
+        ("ssl.crl.location=/missing.crl", "ssl.crl.location: /missing.crl: No such file"),
         ("ssl.ocsp=true", "OCSP is not supported"),
         ("ssl.context.supplier.class=a.B", "Java classes cannot be loaded"),
         ("ssl.authProvider=own\nauthProvider.own=a.B", "its class a.B cannot be loaded"),

@@ -73,11 +73,19 @@ impl<'a> Search<'a> {
         self.check_signature(path, &anchor)?;
         rules::check_anchor(&anchor)?;
         let mut extensions = path[1..].iter().flat_map(|ca| ca.extensions()).chain(anchor.extensions());
-        if !extensions.any(|extension| extension.oid == OID_X509_EXT_NAME_CONSTRAINTS) {
-            return Ok(());
+        if extensions.any(|extension| extension.oid == OID_X509_EXT_NAME_CONSTRAINTS) {
+            self.check_with_webpki(path, der).map_err(|error| {
+                refusal(path[0], format!("fails validation under its CA's name constraints ({error})"))
+            })?;
         }
-        self.check_with_webpki(path, der)
-            .map_err(|error| refusal(path[0], format!("fails validation under its CA's name constraints ({error})")))
+        let Some(revocation) = &self.trust.revocation else { return Ok(()) };
+        // From the anchor down, so that a revoked CA cannot name a distribution point.
+        let mut issuer = &anchor;
+        for certificate in path.iter().rev() {
+            revocation.check(certificate, issuer, self.trust.algorithms(), self.now)?;
+            issuer = certificate;
+        }
+        Ok(())
     }
 
     fn continue_with(&mut self, path: &Path<'a>, issuer: &'a X509Certificate<'a>) -> Result<(), Error> {

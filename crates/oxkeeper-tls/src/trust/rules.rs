@@ -24,7 +24,7 @@ pub(crate) fn parse(der: &[u8]) -> Result<X509Certificate<'_>, Error> {
 }
 
 /// An error that names the certificate. The peer chooses its subject, so that is escaped.
-pub(super) fn refusal(certificate: &X509Certificate<'_>, reason: impl Display) -> Error {
+pub(crate) fn refusal(certificate: &X509Certificate<'_>, reason: impl Display) -> Error {
     let text = format!("certificate {:?} {reason}", subject::text(certificate.subject()));
     CertificateError::Other(OtherError(Arc::from(Box::from(text)))).into()
 }

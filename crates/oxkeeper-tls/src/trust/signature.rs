@@ -1,4 +1,4 @@
-//! Signatures on certificates and handshakes. The crypto provider verifies them; this module selects the algorithm.
+//! Signatures on certificates, CRLs and handshakes. The crypto provider verifies them; this module selects the algorithm.
 //!
 //! The helpers of `rustls` are not used because they parse the certificate with `webpki`, which rejects some that Java accepts.
 
@@ -11,7 +11,7 @@ use rustls::{CertificateError, DigitallySignedStruct, Error};
 use x509_parser::asn1_rs::{Any, FromDer};
 use x509_parser::objects::{oid_registry, oid2sn};
 use x509_parser::oid_registry::{OID_NIST_HASH_SHA256, OID_NIST_HASH_SHA384, OID_NIST_HASH_SHA512};
-use x509_parser::prelude::X509Certificate;
+use x509_parser::prelude::{AlgorithmIdentifier, CertificateRevocationList, X509Certificate};
 use x509_parser::public_key::PublicKey;
 use x509_parser::signature_algorithm::{RsaSsaPssParams, SignatureAlgorithm};
 use x509_parser::x509::SubjectPublicKeyInfo;
@@ -30,18 +30,47 @@ pub(super) fn check_certificate(
     if certificate.signature_algorithm != certificate.tbs_certificate.signature {
         return Err(CertificateError::BadEncoding.into());
     }
-    let (key, content, signed) =
-        (issuer.public_key(), certificate.tbs_certificate.as_ref(), &certificate.signature_value.data);
-    let is_valid = if let Ok(SignatureAlgorithm::RSASSA_PSS(pss)) = (&certificate.signature_algorithm).try_into() {
-        let algorithm = pss_algorithm(&pss).ok_or_else(|| unsupported(certificate))?;
-        algorithm.verify_sig(&key.subject_public_key.data, content, signed).is_ok()
-    } else {
-        let id = field(certificate.as_raw(), 1);
-        let mut named = algorithms.all.iter().filter(|known| id == Some(known.signature_alg_id().as_ref())).peekable();
-        named.peek().ok_or_else(|| unsupported(certificate))?;
-        named.any(|algorithm| verifies(key, *algorithm, content, signed))
+    let signed = Signed {
+        der: certificate.as_raw(),
+        content: certificate.tbs_certificate.as_ref(),
+        algorithm: &certificate.signature_algorithm,
+        signature: &certificate.signature_value.data,
     };
+    let is_valid = signed.verify(issuer.public_key(), algorithms).ok_or_else(|| unsupported(certificate))?;
     if is_valid { Ok(()) } else { Err(CertificateError::BadSignature.into()) }
+}
+
+pub(crate) fn is_crl_signed_by(
+    der: &[u8],
+    issuer: &X509Certificate<'_>,
+    algorithms: &WebPkiSupportedAlgorithms,
+) -> bool {
+    let Ok((_, list)) = CertificateRevocationList::from_der(der) else { return false };
+    let (content, algorithm) = (list.tbs_cert_list.as_ref(), &list.signature_algorithm);
+    let signed = Signed { der, content, algorithm, signature: &list.signature_value.data };
+    *algorithm == list.tbs_cert_list.signature && signed.verify(issuer.public_key(), algorithms) == Some(true)
+}
+
+/// A certificate or a CRL, and its three fields.
+struct Signed<'a> {
+    der: &'a [u8],
+    content: &'a [u8],
+    algorithm: &'a AlgorithmIdentifier<'a>,
+    signature: &'a [u8],
+}
+
+impl Signed<'_> {
+    /// `None` if the algorithm is unsupported.
+    fn verify(&self, key: &SubjectPublicKeyInfo<'_>, algorithms: &WebPkiSupportedAlgorithms) -> Option<bool> {
+        let Signed { der, content, algorithm, signature } = *self;
+        if let Ok(SignatureAlgorithm::RSASSA_PSS(pss)) = algorithm.try_into() {
+            return Some(pss_algorithm(&pss)?.verify_sig(&key.subject_public_key.data, content, signature).is_ok());
+        }
+        let id = field(der, 1);
+        let mut named = algorithms.all.iter().filter(|known| id == Some(known.signature_alg_id().as_ref())).peekable();
+        named.peek()?;
+        Some(named.any(|algorithm| verifies(key, *algorithm, content, signature)))
+    }
 }
 
 /// Checks a TLS 1.2 handshake signature. Unlike in TLS 1.3, its scheme does not fix the curve.

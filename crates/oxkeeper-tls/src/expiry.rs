@@ -1,0 +1,54 @@
+//! Warns before a certificate or a revocation list expires.
+//!
+//! The notice period scales with the lifetime, so that short-lived certificates that are renewed on time cause no warnings.
+
+use crate::explain::date;
+use crate::trust::rules::unix_time;
+use crate::{Context, subject};
+use rustls::pki_types::UnixTime;
+use std::fmt::Display;
+use std::sync::Weak;
+use std::time::{Duration, Instant};
+use x509_parser::prelude::X509Certificate;
+
+const DAY: Duration = Duration::from_secs(86_400);
+const NOTICE_SECONDS_MAX: u64 = 30 * DAY.as_secs();
+const CHECK_INTERVAL: Duration = Duration::from_secs(60);
+
+pub(crate) struct Lifetime {
+    name: String,
+    end: UnixTime,
+    notice_seconds: u64,
+}
+
+impl Lifetime {
+    /// Automatic renewal usually happens with a third of the lifetime left.
+    pub fn of_certificate(certificate: &X509Certificate<'_>, key: &str) -> Lifetime {
+        let (start, end) = (unix_time(certificate.validity().not_before), unix_time(certificate.validity().not_after));
+        let name = format!("{key}: certificate {:?}", subject::text(certificate.subject()));
+        Lifetime { name, end, notice_seconds: end.as_secs().saturating_sub(start.as_secs()) / 4 }
+    }
+
+    pub fn of_crl(location: impl Display, start: UnixTime, end: UnixTime) -> Lifetime {
+        let notice_seconds = end.as_secs().saturating_sub(start.as_secs()) / 10;
+        Lifetime { name: format!("a CRL in {location}"), end, notice_seconds }
+    }
+
+    pub fn warning(&self, now: UnixTime) -> Option<String> {
+        let is_due = now.as_secs() + self.notice_seconds.min(NOTICE_SECONDS_MAX) >= self.end.as_secs();
+        let verb = if now > self.end { "expired" } else { "expires" };
+        is_due.then(|| format!("{} {verb} on {}; renew it", self.name, date(self.end)))
+    }
+}
+
+/// Logs each warning when it arises and then daily, until the context is dropped.
+pub(crate) fn watch(context: &Weak<Context>) {
+    let (mut logged, mut logged_at) = (Vec::new(), Instant::now());
+    while let Some(warnings) = context.upgrade().map(|context| context.expiry_warnings(UnixTime::now())) {
+        if warnings != logged || logged_at.elapsed() >= DAY {
+            warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
+            (logged, logged_at) = (warnings, Instant::now());
+        }
+        std::thread::sleep(CHECK_INTERVAL);
+    }
+}

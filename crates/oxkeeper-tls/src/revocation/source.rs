@@ -1,0 +1,149 @@
+//! A file or URL with CRLs. Each has a thread that keeps it current, so a slow server delays neither handshakes nor other sources.
+
+use super::crl::{self, Crl};
+use crate::context::{LOOK_PAUSE, Stamp, stamp};
+use std::fmt;
+use std::io::{self, Read};
+use std::path::PathBuf;
+use std::sync::{Arc, Condvar, Mutex, PoisonError, Weak};
+use std::time::Duration;
+
+const BYTES_MAX: u64 = 32 << 20;
+const HEADER_BYTES_MAX: usize = 64 << 10;
+/// The default of Java's `com.sun.security.crl.timeout`.
+const DOWNLOAD_TIMEOUT: Duration = Duration::from_secs(15);
+/// Java caches a downloaded list for as long.
+const DOWNLOAD_INTERVAL: Duration = Duration::from_secs(30);
+const RETRY_INTERVAL: Duration = Duration::from_secs(2);
+
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(super) enum Location {
+    File(PathBuf),
+    Http(String),
+}
+
+impl Location {
+    /// `None` for other schemes, such as `ldap`.
+    pub fn parse(uri: &str) -> Option<Location> {
+        let (scheme, rest) = uri.split_once(':').filter(|_| !uri.contains(char::is_control))?;
+        if scheme.eq_ignore_ascii_case("http") {
+            return Some(Location::Http(format!("http:{}", rest.replace(' ', "%20"))));
+        }
+        let path = rest.strip_prefix("//localhost").or(rest.strip_prefix("//")).unwrap_or(rest);
+        let is_local = scheme.eq_ignore_ascii_case("file") && path.starts_with('/');
+        is_local.then(|| Location::File(path.replace("%20", " ").into()))
+    }
+
+    fn read(&self) -> io::Result<Vec<u8>> {
+        let reader: Box<dyn Read> = match self {
+            // Opening a pipe would block.
+            Location::File(path) if !path.metadata()?.is_file() => return Err(io::Error::other("not a regular file")),
+            Location::File(path) => Box::new(std::fs::File::open(path)?),
+            Location::Http(url) => {
+                let request = minreq::get(url).with_timeout(DOWNLOAD_TIMEOUT.as_secs()).with_max_redirects(5);
+                let request =
+                    request.with_max_headers_size(HEADER_BYTES_MAX).with_max_status_line_length(HEADER_BYTES_MAX);
+                let response = request.send_lazy().map_err(io::Error::other)?;
+                if response.status_code != 200 {
+                    return Err(io::Error::other(format!("HTTP status {}", response.status_code)));
+                }
+                Box::new(response)
+            }
+        };
+        let mut bytes = Vec::new();
+        if reader.take(BYTES_MAX + 1).read_to_end(&mut bytes)? as u64 > BYTES_MAX {
+            return Err(io::Error::other(format!("larger than the limit of {} MiB", BYTES_MAX >> 20)));
+        }
+        Ok(bytes)
+    }
+}
+
+impl fmt::Display for Location {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Location::File(path) => path.display().fmt(f),
+            Location::Http(url) => url.fmt(f),
+        }
+    }
+}
+
+type Lists = Result<Arc<[Crl]>, String>;
+
+#[derive(Debug)]
+pub(super) struct Source {
+    pub location: Location,
+    /// `None` until the first attempt ends.
+    lists: Mutex<Option<Lists>>,
+    attempted: Condvar,
+}
+
+/// What the previous attempt found.
+#[derive(Default)]
+struct Previous {
+    stamp: Stamp,
+    bytes: Option<Vec<u8>>,
+    error: Option<String>,
+}
+
+impl Source {
+    pub fn start(location: Location) -> Arc<Source> {
+        let source = Arc::new(Source { location, lists: Mutex::default(), attempted: Condvar::new() });
+        let weak = Arc::downgrade(&source);
+        if let Err(error) = std::thread::Builder::new().name("crl".into()).spawn(move || Source::run(&weak)) {
+            source.publish(Err(format!("cannot start a thread: {error}")));
+        }
+        source
+    }
+
+    /// The last lists that loaded. The first read of a file is always awaited, a download only if `may_block`.
+    pub fn lists(&self, may_block: bool) -> Lists {
+        let waits = may_block || matches!(self.location, Location::File(_));
+        let timeout = if waits { DOWNLOAD_TIMEOUT } else { Duration::ZERO };
+        let lists = self.lists.lock().unwrap_or_else(PoisonError::into_inner);
+        let waited = self.attempted.wait_timeout_while(lists, timeout, |lists| lists.is_none());
+        let (lists, _) = waited.unwrap_or_else(PoisonError::into_inner);
+        lists.clone().unwrap_or_else(|| Err("the CRL is still loading; try again".into()))
+    }
+
+    fn publish(&self, new: Lists) {
+        let mut lists = self.lists.lock().unwrap_or_else(PoisonError::into_inner);
+        if new.is_ok() || !matches!(*lists, Some(Ok(_))) {
+            *lists = Some(new);
+        }
+        self.attempted.notify_all();
+    }
+
+    fn run(source: &Weak<Source>) {
+        let mut previous = Previous::default();
+        while let Some(source) = source.upgrade() {
+            let error = source.refresh(&mut previous).err();
+            if let Some(error) = error.as_ref().filter(|_| error != previous.error) {
+                tracing::warn!("cannot load the CRL {}: {error}; keeping any previous one", source.location);
+                source.publish(Err(error.clone()));
+            }
+            let pause = match source.location {
+                Location::File(_) => LOOK_PAUSE,
+                Location::Http(_) if previous.bytes.is_none() => RETRY_INTERVAL,
+                Location::Http(_) => DOWNLOAD_INTERVAL,
+            };
+            previous.error = error;
+            drop(source);
+            std::thread::sleep(pause);
+        }
+    }
+
+    fn refresh(&self, previous: &mut Previous) -> Result<(), String> {
+        let stamp = if let Location::File(path) = &self.location { stamp(path) } else { None };
+        if stamp.is_some() && stamp == previous.stamp {
+            return Ok(());
+        }
+        let bytes = self.location.read().map_err(|error| error.to_string())?;
+        previous.stamp = stamp;
+        if previous.bytes.as_ref() != Some(&bytes) {
+            self.publish(Ok(crl::parse_all(&bytes)?.into()));
+            previous.bytes = Some(bytes);
+            tracing::info!("loaded the CRL {}", self.location);
+        }
+        Ok(())
+    }
+}
