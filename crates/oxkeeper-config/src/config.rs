@@ -20,6 +20,7 @@ use crate::settings::storage::{Storage, Tree, warn_if_relative};
 use crate::sources::{Inputs, MainSource, ReadFile, Sources};
 
 pub(crate) const SLOW_REQUEST_MS_DEFAULT: i64 = 1000;
+const CANONICALIZE_PROPERTY: &str = "zookeeper.kerberos.canonicalizeHostNames";
 const SLOW_REQUEST_PROPERTY: &str = "zookeeper.slowRequestThresholdMs";
 
 /// Everything a server is told. Every value has passed its rules; units are in the names.
@@ -82,6 +83,11 @@ impl Config {
         Config::load(&inputs, &mut |_| Ok(None))
     }
 
+    /// `kerberos.canonicalizeHostNames`
+    pub fn canonicalizes_member_hosts(&self) -> bool {
+        self.properties.get(CANONICALIZE_PROPERTY).is_some_and(|value| value == "true")
+    }
+
     /// `crl.location` of the TLS settings with this prefix: `ssl.` or `ssl.quorum.`.
     pub fn crl_file(&self, prefix: &str) -> Option<&std::path::Path> {
         self.properties.get(&format!("zookeeper.{prefix}crl.location")).map(AsRef::as_ref)
@@ -139,6 +145,9 @@ impl Config {
         }
         // Kept as a property, because a new field would break programs that construct a `Config`.
         let (mut properties, slow_ms) = (leftovers(&r.sources), r.int("slowRequestThresholdMs")?);
+        if r.flag("kerberos.canonicalizeHostNames")? {
+            properties.insert(CANONICALIZE_PROPERTY.into(), "true".into());
+        }
         for key in ["ssl.crl.location", "ssl.quorum.crl.location"] {
             properties.extend(r.path(key).map(|path| (format!("zookeeper.{key}"), path.display().to_string())));
         }

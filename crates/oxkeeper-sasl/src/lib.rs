@@ -29,6 +29,7 @@ mod jaas;
 mod jaas_syntax;
 mod kerberos;
 mod names;
+pub mod quorum;
 #[cfg(test)]
 mod tests;
 

@@ -10,7 +10,7 @@ use oxkeeper_server::http::HttpOptions;
 use oxkeeper_server::options::FileOptions;
 use oxkeeper_server::seed;
 use oxkeeper_server::settings::{self, Settings};
-use oxkeeper_server::startup::{StartError, lock_directory, start_with_http};
+use oxkeeper_server::startup::{StartError, lock_directory, start_extended};
 use oxkeeper_server::storage::RealDisk;
 use oxkeeper_server::storage::set_aside::{accept_loss_after, advice, last_kept};
 use oxkeeper_tools::place::Place;
@@ -87,7 +87,7 @@ fn serve(config: &Config, http: HttpOptions, accepted: Option<Zxid>) -> ExitCode
         Ok(signals) => signals,
         Err(error) => return failed(&format!("cannot handle signals: {error}"), 1),
     };
-    let settings = match Settings::from_config(config, seed::from_system()) {
+    let (settings, extensions) = match Settings::with_extensions(config, seed::from_system()) {
         Ok(settings) => settings,
         Err(error) => return failed(&error.to_string(), EXIT_CONFIG),
     };
@@ -100,7 +100,10 @@ fn serve(config: &Config, http: HttpOptions, accepted: Option<Zxid>) -> ExitCode
         if let Some(last) = accepted {
             set_aside(&files, last)?;
         }
-        Ok((start_with_http(settings, http, Arc::new(RealDisk), &|| stopping.load(Ordering::Relaxed))?, lock))
+        Ok((
+            start_extended(settings, extensions, http, Arc::new(RealDisk), &|| stopping.load(Ordering::Relaxed))?,
+            lock,
+        ))
     });
     let (running, _lock) = match started {
         Ok(started) => started,

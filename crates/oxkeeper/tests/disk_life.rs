@@ -184,7 +184,15 @@ fn a_start_writes_no_snapshot_of_a_short_log_and_one_of_a_log_that_is_due() {
 /// Nobody has a vote then, so there is no leader who could send anything.
 #[test]
 fn three_members_that_have_each_lost_something_else_get_it_from_each_other() {
-    let mut trio = Trio::start("holes");
+    repair_each_other(Trio::start("holes"));
+}
+
+#[test]
+fn repair_requests_authenticate_with_sasl() {
+    repair_each_other(crate::quorum_sasl::start("holes-sasl", 3));
+}
+
+fn repair_each_other(mut trio: Trio) {
     let (leader, _) = trio.wait_for_leader(3);
     let client = trio.client(leader);
     (1..=60).for_each(|n| drop(client.create(&format!("/n{n}"), [n; 1000], CreateMode::Persistent).unwrap()));

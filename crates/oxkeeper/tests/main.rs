@@ -19,6 +19,7 @@ mod processes;
 mod queues;
 mod quickstart;
 mod quorum_port;
+mod quorum_sasl;
 mod recipes;
 mod restores;
 mod scripted;

@@ -55,14 +55,13 @@ fn some_value(row: &OptionDef) -> String {
 const WITHOUT_EFFECT_YET: &str = "\
     SASLAuthenticationProvider.superPassword allowSaslFailedClients \
     connection_throttle_local_session_weight java.security.auth.login.config java.security.krb5.conf \
-    kerberos.canonicalizeHostNames kerberos.removeHostFromPrincipal kerberos.removeRealmFromPrincipal \
+    kerberos.removeHostFromPrincipal kerberos.removeRealmFromPrincipal \
     letAnySaslUserDoX localSessionsEnabled localSessionsUpgradingEnabled messageTracker.BufferSize \
     messageTracker.Enabled metricsProvider.httpsPort \
     metricsProvider.prometheusMetricsSummaryRotateIntervalSeconds metricsProvider.ssl.* observerMaster.sizeLimit \
     observerMasterPort oraclePath pathStats.delay pathStats.enabled pathStats.initialDelay pathStats.maxDepth \
-    pathStats.sampleRate pathStats.slotCapacity pathStats.slotDuration pathStats.topPathMax quorum.auth.enableSasl \
-    quorum.auth.kerberos.servicePrincipal quorum.auth.learner.saslLoginContext quorum.auth.learnerRequireSasl \
-    quorum.auth.server.saslLoginContext quorum.auth.serverRequireSasl request_throttler.shutdownTimeout \
+    pathStats.sampleRate pathStats.slotCapacity pathStats.slotDuration pathStats.topPathMax \
+    request_throttler.shutdownTimeout \
     requireKerberosConfig sasl.serverconfig security.auth_to_local superUser superUser.*";
 
 /// The table, this list and the warning agree: whoever builds a feature takes its keys off the list.

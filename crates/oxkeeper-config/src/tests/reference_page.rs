@@ -11,8 +11,7 @@ const WITHOUT_EFFECT: [(Status, &str, &str); 3] = [
     (
         Status::NotYet,
         "Not supported yet",
-        "These keys have no effect, and a warning at start-up lists those that are set.\n\
-         An ensemble member refuses to start with `quorum.auth.enableSasl=true`.",
+        "These keys have no effect, and a warning at start-up lists those that are set.",
     ),
     (Status::JvmOnly, "Java internals", "These keys tune ZooKeeper's Java implementation. They are silently ignored."),
     (Status::ClientOnly, "Client settings", "These keys configure clients. The server silently ignores them."),

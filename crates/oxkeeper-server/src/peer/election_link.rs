@@ -13,6 +13,8 @@ use std::net::SocketAddr;
 const READ_BYTES: usize = 4 << 10;
 /// Reads in one turn: a peer that talks without end does not keep the others waiting.
 const READS_MAX: usize = 32;
+/// What `write_lost` writes: four longs and an int.
+const LOST_REQUEST_BYTES: usize = 36;
 
 /// How far a connection has come.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -35,7 +37,7 @@ pub struct ElectionLink {
     pub deadline: Option<Instant>,
     /// Since when it is there; the oldest nameless one makes room for others.
     pub since: Instant,
-    input: Vec<u8>,
+    pub(super) input: Vec<u8>,
     unsent: Vec<u8>,
 }
 
@@ -127,7 +129,10 @@ impl ElectionLink {
                         at += consumed;
                         heard.greeting = Some(greeting);
                     }
-                    Ok(GreetingRead::Lost { after, before }) => heard.lost = Some((after, before)),
+                    Ok(GreetingRead::Lost { after, before }) => {
+                        at += LOST_REQUEST_BYTES;
+                        heard.lost = Some((after, before));
+                    }
                     Ok(GreetingRead::Partial) => {}
                     Err(fault) => break Err(format!("malformed handshake: {fault}")),
                 }

@@ -9,6 +9,7 @@
 //! Runs inside of [`super::poll_thread`]. Must not look into votes.
 
 use super::address::{Place, Resolved, list};
+use super::election_auth::{Exchanges, Purpose};
 use super::election_link::{ElectionLink, Heard, Stage};
 use super::lost_txns;
 use super::shared::PeerShared;
@@ -23,6 +24,7 @@ use oxkeeper_types::limits::{ELECTION_HANDSHAKES_MAX, ELECTION_STRANGERS_MAX};
 use oxkeeper_zab::Input;
 use slab::Slab;
 use std::collections::BTreeMap;
+use std::io;
 use std::net::SocketAddr;
 
 /// Before the next dial to a member that a message waits for, after so many failures.
@@ -71,6 +73,7 @@ pub struct Mesh {
     out: Vec<CoreEvent>,
     /// Links that had more to read than fits into a turn.
     again: Vec<usize>,
+    exchanges: Exchanges,
 }
 
 impl Mesh {
@@ -83,6 +86,7 @@ impl Mesh {
             dials: 0,
             out: Vec::new(),
             again: Vec::new(),
+            exchanges: Exchanges::default(),
         }
     }
 
@@ -122,7 +126,7 @@ impl Mesh {
     /// A connection to our election port.
     pub fn accepted(&mut self, registry: &Registry, socket: TcpStream, address: SocketAddr) {
         let nameless = || self.links.iter().filter(|(_, link)| link.stage == Stage::Nameless);
-        if nameless().count() >= ELECTION_HANDSHAKES_MAX {
+        if nameless().count() + self.exchanges.incoming() >= ELECTION_HANDSHAKES_MAX {
             let oldest = nameless().min_by_key(|(_, link)| link.since).map(|(place, _)| place).expect("there are some");
             self.close(registry, oldest, "too many pending handshakes");
         }
@@ -163,6 +167,13 @@ impl Mesh {
     fn read(&mut self, registry: &Registry, place: usize) {
         let Some(link) = self.links.get_mut(place) else { return };
         let heard = link.hear();
+        if self.shared.auth.is_enabled() && (heard.greeting.is_some() || heard.lost.is_some()) {
+            let link = self.take_out(registry, place).expect("it was just read");
+            if let Err(error) = self.exchanges.start(&self.shared, link, Purpose::Accepted(heard)) {
+                tracing::warn!("cannot start a thread to authenticate a peer: {error}");
+            }
+            return;
+        }
         self.on_heard(registry, place, heard);
     }
 
@@ -395,12 +406,57 @@ impl Mesh {
         let mut greeting = Vec::new();
         let addresses = self.shared.directory.get().own_texts(self.shared.options.multi_address);
         Greeting { server: self.me(), addresses }.write(&mut greeting);
-        let link = &mut self.links[place];
-        link.put(&greeting);
+        if !self.shared.auth.initiates() {
+            self.links[place].put(&greeting);
+            return self.on_introduced(registry, place, server);
+        }
+        let link = self.take_out(registry, place).expect("it has just connected");
+        let peer = self.peers.get_mut(&server).expect("it is dialled");
+        let places = self.shared.directory.get().election_places(server);
+        let host = places.first().or(peer.greeted.first()).map(|place| place.host.clone()).unwrap_or_default();
+        // The dial continues under a new number, so that late name lookups are ignored.
+        self.dials += 1;
+        peer.dial = Some(Dial { number: self.dials, links: Vec::new(), names: 0, last_error: String::new() });
+        let purpose = Purpose::Dialled { server, host, greeting, dial: self.dials };
+        if let Err(error) = self.exchanges.start(&self.shared, link, purpose) {
+            self.dial_failed(place, server, &format!("cannot start a thread for SASL: {error}"));
+        }
+    }
+
+    /// Takes back a connection whose SASL exchange has ended.
+    fn on_authenticated(&mut self, registry: &Registry, purpose: Purpose, link: io::Result<ElectionLink>) {
+        match (purpose, link) {
+            (Purpose::Accepted(_), Err(error)) => tracing::warn!("closed an election connection of {error}"),
+            (Purpose::Accepted(heard), Ok(link)) => {
+                // Exchanges end in any order, and a stale greeting must not replace a newer connection.
+                let open = heard.greeting.as_ref().and_then(|greeting| self.peers.get(&greeting.server)?.link);
+                if open.is_none_or(|open| self.links[open].since <= link.since)
+                    && let Some(place) = self.keep(registry, link)
+                {
+                    self.on_heard(registry, place, heard);
+                }
+            }
+            (Purpose::Dialled { server, dial, .. }, link) => {
+                let current = self.peers.get_mut(&server).and_then(|peer| peer.dial.take_if(|d| d.number == dial));
+                if current.is_none() {
+                    return;
+                }
+                let link = link.inspect_err(|error| tracing::warn!("Cannot open channel to {} at {error}", server.0));
+                let Some(place) = link.ok().and_then(|link| self.keep(registry, link)) else {
+                    return self.on_unreachable(server);
+                };
+                self.links[place].since = Instant::now();
+                self.on_introduced(registry, place, server);
+            }
+        }
+    }
+
+    /// Our greeting is sent or queued. Only the server with the larger id keeps its connection.
+    fn on_introduced(&mut self, registry: &Registry, place: usize, server: ServerId) {
         if server < self.shared.options.me {
             return self.open(registry, place, server);
         }
-        link.stage = Stage::Parting(server);
+        self.links[place].stage = Stage::Parting(server);
         let peer = self.peers.get_mut(&server).expect("it is dialled");
         peer.dial_back_by = Some(Instant::now() + DIAL_BACK_WAIT);
         self.part(registry, place);
@@ -474,6 +530,11 @@ impl Mesh {
 
     /// Ends what takes too long, and dials again.
     pub fn on_time(&mut self, registry: &Registry, now: Instant) {
+        if self.shared.auth.is_enabled() {
+            for (purpose, link) in self.exchanges.take_finished() {
+                self.on_authenticated(registry, purpose, link);
+            }
+        }
         for place in std::mem::take(&mut self.again) {
             if self.links.contains(place) {
                 self.on_event(registry, place);

@@ -5,6 +5,7 @@
 //! to answer reads does the same without waiting, so that what had arrived before them is in the queue, however late the
 //! reader thread is.
 
+use super::handshake::Handshake;
 use super::link::{PeerLink, Side};
 use super::shared::PeerShared;
 use super::snapshot_receiver::SnapshotReceiver;
@@ -15,7 +16,7 @@ use oxkeeper_machine::net::TcpStream;
 use oxkeeper_machine::sync::atomic::AtomicBool;
 use oxkeeper_machine::sync::atomic::Ordering::{Acquire, Release};
 use oxkeeper_machine::sync::{Arc, Mutex};
-use oxkeeper_machine::time::Duration;
+use oxkeeper_machine::time::{Duration, Instant};
 use oxkeeper_proto::quorum::{Packet, PacketRead, read};
 use oxkeeper_zab::Input;
 use std::io::{self, ErrorKind};
@@ -45,6 +46,9 @@ impl Intake {
     /// For the reader thread: takes what comes until the link ends, and gives the reason.
     pub fn read_all(&self) -> String {
         let alone = self.link.side == Side::Leader;
+        if alone && let Err(error) = self.authenticate() {
+            return error.to_string();
+        }
         loop {
             self.wait_for_the_disk();
             // On a learner others may take what comes, so it is waited for without the lock.
@@ -60,6 +64,17 @@ impl Intake {
                 return why;
             }
         }
+    }
+
+    /// No packet of a learner reaches the core before this succeeds.
+    fn authenticate(&self) -> io::Result<()> {
+        let Intake { shared, link, .. } = self;
+        if shared.auth.is_enabled() {
+            let mut handshake = Handshake::new(&link.socket, Instant::now() + shared.options.snapshot_pause_max);
+            shared.auth.accept(&mut handshake, link.address, &shared.directory.get(), None)?;
+            lock(&self.cutter).buffer.extend_from_slice(&handshake.finish()?);
+        }
+        Ok(())
     }
 
     /// What a peer sends faster than the disk takes it stays in the peer's connection. A peer whose words wait here for long is taken

@@ -89,7 +89,11 @@ impl Dial {
             if !self.is_wanted() {
                 return;
             }
-            match connect(options, place, end) {
+            let log_in = |(socket, address)| {
+                self.shared.auth.initiate(&socket, &[], &place.host, &self.shared.directory.get(), end)?;
+                Ok((socket, address))
+            };
+            match connect(options, place, end).and_then(log_in) {
                 Ok(connected) => {
                     // Another address may have been faster; then nobody listens, and this socket is closed.
                     let _ = found.send(connected);

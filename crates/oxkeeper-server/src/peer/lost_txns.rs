@@ -78,10 +78,10 @@ fn ask(shared: &PeerShared, member: ServerId, hole: &Hole) -> io::Result<Vec<byt
 
 fn ask_at(shared: &PeerShared, place: &Place, hole: &Hole) -> io::Result<Vec<bytes::Bytes>> {
     let (socket, _) = connect(&shared.options, place, Instant::now() + PATIENCE)?;
-    socket.set_read_timeout(Some(PATIENCE))?;
     let mut question = Vec::new();
     write_lost(shared.options.me, hole.after, hole.before, &mut question);
-    (&socket).write_all(&question)?;
+    shared.auth.initiate(&socket, &question, &place.host, &shared.directory.get(), Instant::now() + PATIENCE)?;
+    socket.set_read_timeout(Some(PATIENCE))?;
     let (mut answer, mut txns, mut bytes) = (BufReader::new(&socket), Vec::new(), 0);
     loop {
         let mut length = [0; 4];

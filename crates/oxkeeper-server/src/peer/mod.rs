@@ -4,6 +4,7 @@
 //! |---|---|
 //! | one thread for both ports' listeners and all election connections | [`poll_thread`] |
 //! | the listeners themselves | [`listeners`] |
+//! | SASL between servers | [`auth`] |
 //! | what all of them share | [`shared`] |
 //! | who dials whom on the election port, one message per member | [`election_mesh`] |
 //! | a connection of the quorum port, and how the core sends | [`link`] |
@@ -20,9 +21,12 @@
 //! [`outputs::Peers`] is the core's hand: it carries out what the replica asks for. Decides nothing about votes, epochs or history.
 
 pub mod address;
+pub mod auth;
 pub mod directory;
+mod election_auth;
 pub mod election_link;
 pub mod election_mesh;
+mod handshake;
 pub mod history_reader;
 pub mod intake;
 pub mod learner_dial;

@@ -6,7 +6,9 @@
 
 use super::PeerOptions;
 use super::address::{Place, listen_address};
+use super::auth::PeerAuth;
 use super::directory::CurrentDirectory;
+use super::handshake::Handshake;
 use super::learner_dial::connect;
 use oxkeeper_machine::net::{TcpListener, TcpStream};
 use oxkeeper_machine::time::{Duration, Instant};
@@ -15,6 +17,7 @@ use oxkeeper_types::ensemble::Ensemble;
 use oxkeeper_types::{Epoch, ServerId};
 use std::collections::BTreeMap;
 use std::io::{self, Read, Write};
+use std::net::SocketAddr;
 
 const MAGIC: i64 = i64::from_be_bytes(*b"OXKREST1");
 /// Lets a unified port tell plaintext from TLS. Too short to be a packet for a member that is still running.
@@ -27,6 +30,7 @@ type Offer = [i64; 6];
 
 pub(crate) struct RestoreBarrier<'a> {
     options: &'a PeerOptions,
+    auth: &'a PeerAuth,
     listeners: Vec<TcpListener>,
     own: Offer,
     /// The latest offer of each voter.
@@ -34,7 +38,12 @@ pub(crate) struct RestoreBarrier<'a> {
 }
 
 impl<'a> RestoreBarrier<'a> {
-    pub fn bind(options: &'a PeerOptions, members: &Ensemble, pending: &Pending) -> io::Result<RestoreBarrier<'a>> {
+    pub fn bind(
+        options: &'a PeerOptions,
+        auth: &'a PeerAuth,
+        members: &Ensemble,
+        pending: &Pending,
+    ) -> io::Result<RestoreBarrier<'a>> {
         let listen = |place: &Place| {
             let bound = TcpListener::listen(listen_address(place, options.listen_on_all)?, BACKLOG);
             bound.map_err(|e| io::Error::new(e.kind(), format!("cannot listen on the quorum port {place}: {e}")))
@@ -47,13 +56,13 @@ impl<'a> RestoreBarrier<'a> {
         let [zxid, length, checksum] = pending.fingerprint;
         let own = [MAGIC, options.me.0, pending.epoch.0, zxid, length, checksum];
         let offers = members.voters().map(|voter| (voter.id, (voter.id == options.me).then_some(own))).collect();
-        Ok(RestoreBarrier { options, listeners: results.into_iter().collect::<Result<_, _>>()?, own, offers })
+        Ok(RestoreBarrier { options, auth, listeners: results.into_iter().collect::<Result<_, _>>()?, own, offers })
     }
 
     /// One round of exchanges. Returns the highest epoch of all voters, or the reason to keep waiting.
     pub fn poll(&mut self) -> Result<Epoch, String> {
         let incoming = self.listeners.iter().flat_map(|listener| (0..BACKLOG).map_while(|_| listener.accept().ok()));
-        let mut results: Vec<_> = incoming.map(|(socket, _)| self.greet(socket)).collect();
+        let mut results: Vec<_> = incoming.map(|(socket, address)| self.greet(socket, address)).collect();
         // Known voters are dialled again, in case they have restarted and forgotten this one.
         let higher = self.offers.keys().filter(|id| **id > self.options.me);
         results.extend(higher.flat_map(|id| self.options.directory.quorum_places(*id)).map(|place| self.dial(&place)));
@@ -70,29 +79,33 @@ impl<'a> RestoreBarrier<'a> {
         })
     }
 
-    fn greet(&self, socket: TcpStream) -> io::Result<Offer> {
+    fn greet(&self, socket: TcpStream, address: SocketAddr) -> io::Result<Offer> {
         socket.set_nonblocking(false)?;
         let socket = self.options.protect_accepted(socket, &CurrentDirectory::new(self.options.directory.clone()));
-        socket.set_read_timeout(Some(TIMEOUT))?;
-        (&socket).read_exact(&mut [0; PREFACE.len()])?;
-        self.send(&socket)?;
-        receive(&socket)
+        let mut handshake = Handshake::new(&socket, Instant::now() + TIMEOUT);
+        self.auth.accept(&mut handshake, address, &self.options.directory, None)?;
+        handshake.read_exact(&mut [0; PREFACE.len()])?;
+        handshake.write_all(&self.encode())?;
+        handshake.flush()?;
+        // A full timeout, because the dialler considers its offer delivered once it has ours.
+        handshake.deadline = Instant::now() + TIMEOUT;
+        receive(&mut handshake)
     }
 
     fn dial(&self, place: &Place) -> io::Result<Offer> {
         let (socket, _) = connect(self.options, place, Instant::now() + TIMEOUT)?;
-        socket.set_read_timeout(Some(TIMEOUT))?;
+        self.auth.initiate(&socket, &[], &place.host, &self.options.directory, Instant::now() + TIMEOUT)?;
         (&socket).write_all(&PREFACE)?;
-        let offer = receive(&socket)?;
-        self.send(&socket).map(|()| offer)
+        let offer = receive(&mut Handshake::new(&socket, Instant::now() + TIMEOUT))?;
+        (&socket).write_all(&self.encode()).map(|()| offer)
     }
 
-    fn send(&self, mut socket: &TcpStream) -> io::Result<()> {
-        socket.write_all(self.own.map(i64::to_be_bytes).as_flattened())
+    fn encode(&self) -> Vec<u8> {
+        self.own.map(i64::to_be_bytes).concat()
     }
 }
 
-fn receive(mut socket: &TcpStream) -> io::Result<Offer> {
+fn receive(socket: &mut Handshake) -> io::Result<Offer> {
     let mut bytes = [[0; 8]; 6];
     socket.read_exact(bytes.as_flattened_mut())?;
     match bytes.map(i64::from_be_bytes) {

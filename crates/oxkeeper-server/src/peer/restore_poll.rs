@@ -128,10 +128,10 @@ fn query(shared: &PeerShared, voter: ServerId) -> io::Result<[i64; 3]> {
 
 fn query_at(shared: &PeerShared, place: &Place) -> io::Result<[i64; 3]> {
     let (socket, _) = connect(&shared.options, place, Instant::now() + TIMEOUT)?;
-    socket.set_read_timeout(Some(TIMEOUT))?;
     let (mut request, mut response) = (Vec::new(), [[0; 8]; 3]);
     write_lost(shared.options.me, QUERY.0, QUERY.1, &mut request);
-    (&socket).write_all(&request)?;
+    shared.auth.initiate(&socket, &request, &place.host, &shared.directory.get(), Instant::now() + TIMEOUT)?;
+    socket.set_read_timeout(Some(TIMEOUT))?;
     (&socket).read_exact(response.as_flattened_mut())?;
     Ok(response.map(i64::from_be_bytes))
 }

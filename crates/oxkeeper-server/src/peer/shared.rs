@@ -1,6 +1,7 @@
 //! What the threads of the ports between servers share.
 
 use super::address::Resolved;
+use super::auth::PeerAuth;
 use super::directory::CurrentDirectory;
 use super::link::PeerLink;
 use super::options::PeerOptions;
@@ -19,6 +20,7 @@ use std::collections::BTreeMap;
 /// What the threads that deal with other servers share.
 pub struct PeerShared {
     pub options: PeerOptions,
+    pub(crate) auth: PeerAuth,
     pub directory: CurrentDirectory,
     pub core: Arc<CoreQueue>,
     pub server: StorageContext,
@@ -61,6 +63,7 @@ impl PeerShared {
         PeerShared {
             directory: CurrentDirectory::new(options.directory.clone()),
             options,
+            auth: PeerAuth::default(),
             core,
             server,
             metrics,

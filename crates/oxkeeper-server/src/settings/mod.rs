@@ -22,6 +22,8 @@ use oxkeeper_zab::ZabOptions;
 use oxkeeper_zab::quorum::Quorums;
 use std::io;
 
+pub use extensions::Extensions;
+
 /// About 100 µs of copying.
 const IMAGE_PIECE_BYTES: usize = 256 << 10;
 
@@ -50,6 +52,15 @@ impl Settings {
     /// `seed` differs from start to start. Fails where the client address cannot be resolved, and where the configuration asks
     /// for a protection between servers that is not there.
     pub fn from_config(config: &Config, seed: u64) -> io::Result<Settings> {
+        // The result cannot carry the credentials, so the peer ports would be open.
+        if config.ensemble.as_ref().is_some_and(|ensemble| ensemble.sasl.enabled) {
+            let text = "quorum.auth.enableSasl=true: this program must call Settings::with_extensions to support SASL";
+            return Err(io::Error::new(io::ErrorKind::Unsupported, text));
+        }
+        Settings::load(config, seed)
+    }
+
+    fn load(config: &Config, seed: u64) -> io::Result<Settings> {
         let ensemble = config.ensemble.as_ref().map(|of| ensemble(config, of, seed)).transpose()?;
         let (replica, edge, files) = (replica(config, seed), edge(config)?, files(config, seed));
         Ok(Settings { replica, edge, files, stall_watch: stall_watch(config), ensemble, audit: audit(config) })
@@ -57,11 +68,6 @@ impl Settings {
 }
 
 fn ensemble(config: &Config, of: &EnsembleConfig, seed: u64) -> io::Result<EnsembleSettings> {
-    // To go on without would send everything in the open, and reach nobody who does as configured.
-    if of.sasl.enabled {
-        let text = "quorum.auth.enableSasl=true: SASL between servers is not supported; use sslQuorum=true instead";
-        return Err(io::Error::new(io::ErrorKind::Unsupported, text));
-    }
     let peers = PeerOptions::from_config(config).expect("it is an ensemble's");
     let peers = PeerOptions { tls: tls::of_peers(config, of)?, ..peers };
     Ok(EnsembleSettings { zab: zab(config, of, seed), peers })
@@ -303,6 +309,7 @@ fn others_can_heal(of: &EnsembleConfig) -> bool {
     !quorums.is_voter(of.my_id) || quorums.contains_where(|voter| voter != of.my_id)
 }
 
+mod extensions;
 mod http;
 mod tls;
 

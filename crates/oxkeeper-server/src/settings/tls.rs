@@ -6,7 +6,7 @@ use crate::peer::options::PeerTls;
 use oxkeeper_config::{ClientAuth, Config, EnsembleConfig, Store, Tls};
 use oxkeeper_machine::sync::Arc;
 use oxkeeper_tls::client::jvm_trust_store;
-use oxkeeper_tls::{Context, Options, Reload, StoreFile, StoreKind};
+use oxkeeper_tls::{Context, Options, Reload, StoreFile, StoreKind, TlsError};
 use std::io;
 
 const X509_PROVIDER: &str = "X509AuthenticationProvider";
@@ -31,7 +31,8 @@ pub fn of_clients(config: &Config) -> io::Result<Option<Arc<Context>>> {
     }
     let reload = if client.reload_certificates { Reload::WhenChanged } else { Reload::Never };
     // No fallback to `javax.net.ssl.trustStore` here: ZooKeeper authenticates no client by it, and it may hold public CAs.
-    finish(asked, config, of, Context::for_server(options, reload).map(Context::with_one_frame_per_record)).map(Some)
+    finish(asked, with_crls(config, of, Context::for_server(options, reload)).map(Context::with_one_frame_per_record))
+        .map(Some)
 }
 
 /// For the election port and the quorum port; `None` where they know no TLS.
@@ -60,7 +61,7 @@ pub fn of_peers(config: &Config, of: &EnsembleConfig) -> io::Result<Option<PeerT
     let are_named = !security.fips_mode && tls.hostname_verification;
     (options.server_names, options.client_names) = (are_named, are_named && tls.client_hostname_verification);
     let reload = if of.reload_certificates { Reload::WhenChanged } else { Reload::Never };
-    let context = finish(asked, config, tls, Context::for_both(options, reload))?;
+    let context = finish(asked, with_crls(config, tls, Context::for_both(options, reload)))?;
     Ok(Some(PeerTls { context, dials: of.tls, plain_too: of.port_unification }))
 }
 
@@ -85,7 +86,14 @@ pub fn of_admin(config: &Config) -> io::Result<Option<Arc<Context>>> {
     if !tls.enabled_protocols.is_empty() {
         options.protocols.clone_from(&tls.enabled_protocols);
     }
-    finish(asked, config, tls, Context::for_server(options, Reload::WhenChanged)).map(Some)
+    finish(asked, with_crls(config, tls, Context::for_server(options, Reload::WhenChanged))).map(Some)
+}
+
+fn with_crls(config: &Config, tls: &Tls, loaded: Result<Context, TlsError>) -> Result<Context, TlsError> {
+    loaded.and_then(|context| match config.crl_file(context.options.prefix) {
+        None if !tls.crl => Ok(context),
+        file => context.with_crls(file),
+    })
 }
 
 fn options(prefix: &'static str, of: &Tls) -> Options {
@@ -112,16 +120,7 @@ fn store(of: &Store) -> Option<StoreFile> {
 }
 
 /// `asked`: the setting that asks for TLS.
-fn finish(
-    asked: &str,
-    config: &Config,
-    tls: &Tls,
-    loaded: Result<Context, oxkeeper_tls::TlsError>,
-) -> io::Result<Arc<Context>> {
-    let loaded = loaded.and_then(|context| match config.crl_file(context.options.prefix) {
-        None if !tls.crl => Ok(context),
-        file => context.with_crls(file),
-    });
+fn finish(asked: &str, loaded: Result<Context, oxkeeper_tls::TlsError>) -> io::Result<Arc<Context>> {
     let context = loaded.map_err(|error| refused(format!("{asked}: {error}")))?;
     context.warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
     let context = Arc::new(context);

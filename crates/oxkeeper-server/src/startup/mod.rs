@@ -15,7 +15,7 @@ use crate::observability::audit_log::{AuditQueue, ServerEvent};
 use crate::peer::restore_poll;
 use crate::peer::shared::PeerShared;
 use crate::persistence::recovery::{self, Loaded};
-use crate::settings::Settings;
+use crate::settings::{Extensions, Settings};
 use crate::shared::core_queue::CoreEvent;
 use crate::shared::options::FileOptions;
 use crate::shared::server_state::ServerState;
@@ -64,8 +64,26 @@ pub fn start_with_http(
     disk: Arc<dyn Disk>,
     is_interrupted: &dyn Fn() -> bool,
 ) -> Result<Running, StartError> {
-    let restored = restore::finish(&settings, &disk, is_interrupted)?;
-    start_components(settings, disk, |replica, _| replica, Some(http).filter(|http| http.ports() > 0), restored)
+    start_extended(settings, Extensions::default(), http, disk, is_interrupted)
+}
+
+/// Like [`start_with_http`], for the result of [`Settings::with_extensions`].
+pub fn start_extended(
+    settings: Settings,
+    extensions: Extensions,
+    http: HttpOptions,
+    disk: Arc<dyn Disk>,
+    is_interrupted: &dyn Fn() -> bool,
+) -> Result<Running, StartError> {
+    let restored = restore::finish(&settings, &extensions.peer_auth, &disk, is_interrupted)?;
+    start_components(
+        settings,
+        extensions,
+        disk,
+        |replica, _| replica,
+        Some(http).filter(|http| http.ports() > 0),
+        restored,
+    )
 }
 
 /// Like [`start`], but `watch` may wrap the replica. The simulator uses this to observe its inputs and outputs.
@@ -74,11 +92,12 @@ pub fn start_watched<R: StateMachine + 'static>(
     disk: Arc<dyn Disk>,
     watch: impl FnOnce(Replica, &State) -> R,
 ) -> Result<Running, StartError> {
-    start_components(settings, disk, watch, None, None)
+    start_components(settings, Extensions::default(), disk, watch, None, None)
 }
 
 fn start_components<R: StateMachine + 'static>(
     settings: Settings,
+    extensions: Extensions,
     disk: Arc<dyn Disk>,
     watch: impl FnOnce(Replica, &State) -> R,
     http: Option<HttpOptions>,
@@ -106,7 +125,8 @@ fn start_components<R: StateMachine + 'static>(
     context.metrics.recovered(took, replay_time, replayed);
 
     // Binding the peer ports may take retries. Until it succeeds, clients are refused instead of left waiting.
-    let peer_ports = ensemble.map(|ensemble| PeerPorts::bind(&context, ensemble.peers.clone())).transpose()?;
+    let peer_ports =
+        ensemble.map(|ensemble| PeerPorts::bind(&context, ensemble.peers.clone(), &extensions)).transpose()?;
     let peers = peer_ports.as_ref().map(|ports| &ports.shared);
     let http_descriptors = http.as_ref().map_or(0, http::descriptors_needed);
     let (client_ports, commands) = ClientPorts::bind(&context, client_options, http_descriptors)?;

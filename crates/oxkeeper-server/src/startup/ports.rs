@@ -9,6 +9,7 @@ use crate::peer::listeners::Listeners;
 use crate::peer::poll_thread::{self, PollThread};
 use crate::peer::shared::PeerShared;
 use crate::peer::{PeerOptions, lost_txns};
+use crate::settings::Extensions;
 use crate::shared::options::ClientPortOptions;
 use oxkeeper_machine::descriptors;
 use oxkeeper_machine::net::{Poll, Waker};
@@ -98,12 +99,14 @@ pub(super) struct PeerPorts {
 }
 
 impl PeerPorts {
-    pub fn bind(context: &Context, options: PeerOptions) -> Result<PeerPorts, StartError> {
+    pub fn bind(context: &Context, options: PeerOptions, extensions: &Extensions) -> Result<PeerPorts, StartError> {
         let Context { storage, core, metrics, .. } = context.clone();
         let listeners = Listeners::bind(&options).map_err(StartError::PeerPort)?;
         let poll = Poll::new(poll_thread::EVENTS_MAX)?;
         let waker = Waker::new(poll.registry(), poll_thread::WAKER)?;
-        let shared = Arc::new(PeerShared::new(options, core, metrics, storage, waker));
+        let mut shared = PeerShared::new(options, core, metrics, storage, waker);
+        shared.auth = extensions.peer_auth.clone();
+        let shared = Arc::new(shared);
         let thread = PollThread::new(shared.clone(), poll, listeners)?;
         Ok(PeerPorts { shared, thread })
     }

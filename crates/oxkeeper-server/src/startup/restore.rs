@@ -1,6 +1,7 @@
 //! Carries out the AdminServer's `restore` command, between the restart that it causes and recovery.
 
 use super::StartError;
+use crate::peer::auth::PeerAuth;
 use crate::peer::restore_barrier::RestoreBarrier;
 use crate::settings::Settings;
 use oxkeeper_machine::sync::Arc;
@@ -16,6 +17,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// Returns how long the restore took, or `None` if there was none.
 pub(super) fn finish(
     settings: &Settings,
+    auth: &PeerAuth,
     disk: &Arc<dyn Disk>,
     is_interrupted: &dyn Fn() -> bool,
 ) -> Result<Option<Duration>, StartError> {
@@ -24,7 +26,7 @@ pub(super) fn finish(
     let pending = Pending::find(&**disk, dirs, options.tree)
         .inspect_err(|_| tracing::error!("cannot restore {PENDING}; delete it to start with the previous data"))?;
     if let Some(pending) = pending
-        && let Some(highest) = wait_for_voters(settings, &**disk, &pending, is_interrupted)?
+        && let Some(highest) = wait_for_voters(settings, auth, &**disk, &pending, is_interrupted)?
     {
         pending.commit(disk.clone(), dirs, highest, options)?;
         installed = install(&**disk, dirs, options)?;
@@ -41,13 +43,14 @@ pub(super) fn finish(
 /// Returns the highest epoch of all voters, or `None` if the operator has cancelled the restore.
 fn wait_for_voters(
     settings: &Settings,
+    auth: &PeerAuth,
     disk: &dyn Disk,
     pending: &Pending,
     is_interrupted: &dyn Fn() -> bool,
 ) -> Result<Option<Epoch>, StartError> {
     let Some(ensemble) = &settings.ensemble else { return Ok(Some(pending.epoch)) };
     let mut barrier =
-        RestoreBarrier::bind(&ensemble.peers, &ensemble.zab.ensemble, pending).map_err(StartError::PeerPort)?;
+        RestoreBarrier::bind(&ensemble.peers, auth, &ensemble.zab.ensemble, pending).map_err(StartError::PeerPort)?;
     let (path, mut logged) = (settings.files.dirs.snapshots.join(PENDING), String::new());
     while disk.exists(&path) {
         match barrier.poll() {

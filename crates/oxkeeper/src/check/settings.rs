@@ -21,7 +21,7 @@ pub fn check(config: &Config, report: &mut Report) -> Option<Settings> {
     let subscriber = tracing_subscriber::registry().with(Warnings(sender));
     let settings = tracing::subscriber::with_default(subscriber, || {
         HttpOptions::from_config(config, &config.properties)?;
-        Settings::from_config(config, 0)
+        Settings::with_extensions(config, 0).map(|(settings, _)| settings)
     });
     let error = settings.as_ref().err().map(|error| (Status::Fail, error.to_string()));
     for (status, message) in warnings.try_iter().map(|warning| (Status::Warn, warning)).chain(error) {

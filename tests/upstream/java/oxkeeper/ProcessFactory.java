@@ -23,9 +23,7 @@ public class ProcessFactory extends ServerCnxnFactory {
 
     @Override
     public void configure(InetSocketAddress address, int connectionsMax, int backlog, boolean secure) throws IOException {
-        if (secure) {
-            throw new UnsupportedOperationException("no process is started with TLS here");
-        }
+        this.secure = secure;
         // The test asks for the port before the process could say which one it got.
         this.address = address.getPort() > 0 ? address : new InetSocketAddress(address.getAddress(), freePort());
         this.perHost = connectionsMax;
@@ -40,9 +38,10 @@ public class ProcessFactory extends ServerCnxnFactory {
         lines.add("tickTime=" + server.getTickTime());
         lines.add("dataDir=" + dataDir.getAbsolutePath());
         lines.add("dataLogDir=" + server.getTxnLogFactory().getDataLogDir().getParentFile().getAbsolutePath());
-        lines.add("clientPort=" + address.getPort());
+        String port = secure ? "secureClientPort" : "clientPort";
+        lines.add(port + "=" + address.getPort());
         if (address.getAddress() != null && !address.getAddress().isAnyLocalAddress()) {
-            lines.add("clientPortAddress=" + address.getAddress().getHostAddress());
+            lines.add(port + "Address=" + address.getAddress().getHostAddress());
         }
         lines.add("minSessionTimeout=" + server.getMinSessionTimeout());
         lines.add("maxSessionTimeout=" + server.getMaxSessionTimeout());

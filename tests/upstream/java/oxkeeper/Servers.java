@@ -39,6 +39,7 @@ public final class Servers {
 
     /** Starts a server on a configuration file; what the test has set as system properties reaches it as flags. */
     public static Process start(File conf) throws IOException {
+        JaasFile.export();
         List<String> command = new ArrayList<>();
         for (String word : System.getProperty("oxkeeper.server").split(" ")) {
             command.add(word.replace("{conf}", conf.getAbsolutePath()));
@@ -113,7 +114,7 @@ public final class Servers {
     private static boolean isForServer(String key) {
         boolean theirs = key.startsWith("zookeeper.") || key.startsWith("znode.") || key.startsWith("jute.")
             || key.startsWith("readonlymode.") || key.startsWith("leader.") || key.startsWith("follower.")
-            || key.equals("java.security.auth.login.config");
+            || key.equals("java.security.auth.login.config") || key.equals("java.security.krb5.conf");
         boolean ofTheJvm = key.equals("zookeeper.serverCnxnFactory") || key.equals("zookeeper.log.level")
             || key.equals("zookeeper.junit.threadid") || key.equals(ZooKeeperServer.ENABLE_EAGER_ACL_CHECK);
         return theirs && !ofTheJvm;

@@ -1,0 +1,25 @@
+//! Settings that [`Settings`] cannot hold, because programs construct it field by field.
+
+use super::Settings;
+use crate::peer::auth::PeerAuth;
+use oxkeeper_config::Config;
+use std::io;
+
+/// The further settings of [`crate::startup::start_extended`]. By default, each of their features is off.
+#[derive(Clone, Debug, Default)]
+pub struct Extensions {
+    pub(crate) peer_auth: PeerAuth,
+}
+
+impl Extensions {
+    pub fn from_config(config: &Config) -> io::Result<Extensions> {
+        Ok(Extensions { peer_auth: PeerAuth::from_config(config)? })
+    }
+}
+
+impl Settings {
+    /// Like [`Settings::from_config`], but supports every setting.
+    pub fn with_extensions(config: &Config, seed: u64) -> io::Result<(Settings, Extensions)> {
+        Ok((Settings::load(config, seed)?, Extensions::from_config(config)?))
+    }
+}
