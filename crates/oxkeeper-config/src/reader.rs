@@ -273,11 +273,12 @@ fn is_without_effect(row: &OptionDef, value: &str) -> bool {
     }
 }
 
-/// Classes of the reference that stand for what does not need SASL.
+/// ZooKeeper's provider classes that have a built-in implementation.
 const BUILT_IN_PROVIDERS: &[&str] = &[
     "DigestAuthenticationProvider",
     "IPAuthenticationProvider",
     "EnsembleAuthenticationProvider",
+    "SASLAuthenticationProvider",
     "X509AuthenticationProvider",
 ];
 

@@ -100,6 +100,8 @@ pub enum ServerStep {
 
 impl ServerExchange {
     /// Evaluates the client's next token. After an error or [`ServerStep::Done`], every call fails.
+    ///
+    /// Only the first GSSAPI token can block: it needs the keytab and the replay cache.
     pub fn step(&mut self, token: &[u8]) -> Result<ServerStep, Error> {
         let state = std::mem::replace(&mut self.state, State::Ended);
         check_length(token, TOKEN_BYTES_MAX)?;

@@ -9,7 +9,7 @@
 //! | [`http`] | the AdminServer and the Prometheus port | `http`, `http-worker` |
 //! | [`admin`] | four-letter words and the metrics catalogue | `admin` |
 //! | [`core`](crate::core) | drives the replica | `core` |
-//! | [`client`] | client connections | `io-N` |
+//! | [`client`] | client connections | `io-N`, `sasl-N` |
 //! | [`peer`] | election and quorum ports | `peers`, `link-N-in`, `link-N-out` |
 //! | [`persistence`] | recovery, transaction log, snapshots | `disk`, `snapshot`, `scrub` |
 //! | [`shared`] | state and queues that connect the threads | |
@@ -32,6 +32,7 @@ pub mod util;
 #[doc(hidden)]
 pub use legacy::*;
 
+pub use client::sasl::ClientSasl;
 pub use oxkeeper_storage as storage;
 
 pub use oxkeeper_types::release::{COMPATIBLE_WITH, full_version as version_text};

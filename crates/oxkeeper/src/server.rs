@@ -54,6 +54,8 @@ pub fn run(arguments: &ServerArguments) -> ExitCode {
             return ExitCode::from(EXIT_CONFIG);
         }
     };
+    // SAFETY: the process has one thread until logging starts.
+    unsafe { oxkeeper_sasl::export_krb5_config(&config.properties) };
     let _log = logging::start(&config.log, config.my_id.map(|id| id.0));
     tracing::info!("Starting {}", crate::version());
     config.warnings.iter().for_each(|warning| tracing::warn!("{warning}"));

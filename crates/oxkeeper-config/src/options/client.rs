@@ -106,7 +106,7 @@ pub(super) const ROWS: &[OptionDef] = &[
         Kind::List { default: "srvr" },
         "Enabled four-letter words, separated by commas, or `*` for all. `srvr` is always enabled.",
     ),
-    g("allowSaslFailedClients", flag(false), "Keep a connection whose SASL exchange failed.").not_yet(),
+    g("allowSaslFailedClients", flag(false), "Keep a connection whose SASL exchange failed."),
     g(
         "nio.numSelectorThreads",
         int_unset(Unit::Count, 1, "by cores"),

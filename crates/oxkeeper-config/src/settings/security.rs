@@ -176,6 +176,32 @@ impl Security {
     }
 }
 
+/// Stores the Kerberos settings under their property names, which is how `oxkeeper-sasl` takes them.
+pub(crate) fn read_kerberos(r: &mut Reader, properties: &mut BTreeMap<String, String>) {
+    for key in ["kerberos.removeHostFromPrincipal", "kerberos.removeRealmFromPrincipal", "requireKerberosConfig"] {
+        // ZooKeeper compares these case-sensitively, and reading `True` as true would change the IDs in ACLs.
+        let row = r.row(key);
+        match r.sources.find(row) {
+            Some(found) if found.value == "true" => {
+                properties.insert(format!("zookeeper.{key}"), found.value);
+            }
+            Some(found) if !found.value.eq_ignore_ascii_case("false") => {
+                r.warn(
+                    &found,
+                    format!("{}={} counts as false, as in ZooKeeper; write true or false", found.key, found.value),
+                );
+            }
+            _ => {}
+        }
+    }
+    if let Some(rules) = r.text_opt("security.auth_to_local") {
+        properties.insert("zookeeper.security.auth_to_local".into(), rules);
+    }
+    if let Some(path) = r.path("java.security.krb5.conf") {
+        properties.insert("java.security.krb5.conf".into(), path.display().to_string());
+    }
+}
+
 /// Reference `QuorumPeerConfig.configureSSLAuth`: x509 comes by itself, any other scheme needs its class.
 fn check_tls_scheme(r: &Reader, scheme: &str, providers: &mut BTreeMap<String, String>) -> Result<(), ConfigError> {
     if scheme == "x509" {

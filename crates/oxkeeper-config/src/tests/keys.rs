@@ -53,16 +53,13 @@ fn some_value(row: &OptionDef) -> String {
 
 /// In the order of the alphabet.
 const WITHOUT_EFFECT_YET: &str = "\
-    SASLAuthenticationProvider.superPassword allowSaslFailedClients \
-    connection_throttle_local_session_weight java.security.auth.login.config java.security.krb5.conf \
-    kerberos.removeHostFromPrincipal kerberos.removeRealmFromPrincipal \
-    letAnySaslUserDoX localSessionsEnabled localSessionsUpgradingEnabled messageTracker.BufferSize \
+    connection_throttle_local_session_weight \
+    localSessionsEnabled localSessionsUpgradingEnabled messageTracker.BufferSize \
     messageTracker.Enabled metricsProvider.httpsPort \
     metricsProvider.prometheusMetricsSummaryRotateIntervalSeconds metricsProvider.ssl.* observerMaster.sizeLimit \
     observerMasterPort oraclePath pathStats.delay pathStats.enabled pathStats.initialDelay pathStats.maxDepth \
     pathStats.sampleRate pathStats.slotCapacity pathStats.slotDuration pathStats.topPathMax \
-    request_throttler.shutdownTimeout \
-    requireKerberosConfig sasl.serverconfig security.auth_to_local superUser superUser.*";
+    request_throttler.shutdownTimeout";
 
 /// The table, this list and the warning agree: whoever builds a feature takes its keys off the list.
 #[test]
@@ -125,7 +122,8 @@ fn some_values_are_without_effect_where_others_are_obeyed() {
     let named = |line: &str| warnings(&load(line)).iter().any(|w| w.starts_with("not supported yet"));
     let class = |name: &str| format!("org.apache.zookeeper.server.auth.{name}");
     assert!(!named(&format!("authProvider.1={}", class("DigestAuthenticationProvider"))));
-    assert!(named(&format!("authProvider.1={}", class("SASLAuthenticationProvider"))));
+    assert!(!named(&format!("authProvider.1={}", class("SASLAuthenticationProvider"))));
+    assert!(named(&format!("authProvider.1={}", class("KeyAuthenticationProvider"))));
     assert!(!named(&format!("authProvider.x509={}", class("X509AuthenticationProvider"))));
     assert!(named("metricsProvider.className=NullMetricsProvider"));
     assert!(!named("metricsProvider.className=org.apache.zookeeper.metrics.prometheus.PrometheusMetricsProvider"));

@@ -11,6 +11,7 @@ use super::port::ClientPort;
 pub use super::protocol::Phase;
 use super::protocol::Protocol;
 use super::requests::End;
+use super::sasl::Exchange;
 use crate::observability::metrics::bump;
 use crate::shared::connection::handle::{ConnectionHandle, Notice};
 use crate::shared::connection::order::InCore;
@@ -53,6 +54,7 @@ pub struct Connection {
     /// Others may send meanwhile.
     sender_is_lent: bool,
     pub(super) protocol: Protocol,
+    pub(super) sasl: Exchange,
     /// The read in front waits for the end of this round of the core: what had arrived before it is not applied yet.
     pub(super) waits_for: Option<u64>,
     /// Read and not taken yet.
@@ -95,7 +97,9 @@ impl Connection {
             link,
             sender: Sender::new(socket),
             sender_is_lent: false,
-            protocol: Protocol::new(peer.ip(), port.options.frame_bytes_max, now.monotonic),
+            protocol: Protocol::new(peer.ip(), port.options.frame_bytes_max, now.monotonic)
+                .with_sasl(port.sasl.is_some()),
+            sasl: Exchange::NotStarted,
             waits_for: None,
             pending: Vec::new(),
             is_settled,
@@ -116,6 +120,14 @@ impl Connection {
     /// Since when it owes us something that has a deadline: its handshake, or reading what it is sent before the end.
     pub fn is_waited_for_since(&self) -> Option<Millis> {
         self.protocol.waiting_since()
+    }
+
+    /// Whether the client has used up its time for the authentication that the server enforces. That time includes
+    /// the session timeout, because clients contact the KDC after they connect.
+    pub(super) fn is_login_overdue(&self, port: &ClientPort, now: Millis) -> bool {
+        self.protocol.unauthenticated_since(&port.serving.options.auth).is_some_and(|since| {
+            now - since > port.options.handshake_timeout + Millis(self.link.figures.timeout_ms.load(Relaxed).into())
+        })
     }
 
     pub fn is_closing(&self) -> bool {

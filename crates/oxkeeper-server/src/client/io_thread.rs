@@ -331,18 +331,23 @@ impl IoThread {
         }
     }
 
-    /// Ends connections that have not sent their handshake in time, or do not take what they are sent before the end.
+    /// Ends connections that have not connected or authenticated in time, or do not take what they are sent before the end.
     fn sweep(&mut self, now: Millis) {
         self.last_sweep = now;
         let timeout = self.port.options.handshake_timeout;
         let late: Vec<usize> = self
             .connections
             .iter()
-            .filter(|(_, c)| c.is_waited_for_since().is_some_and(|since| now - since > timeout))
+            .filter(|(_, c)| {
+                c.is_waited_for_since().is_some_and(|since| now - since > timeout)
+                    || c.is_login_overdue(&self.port, now)
+            })
             .map(|(place, _)| place)
             .collect();
         for place in late {
-            if !self.connections[place].is_closing() {
+            if self.connections[place].is_login_overdue(&self.port, now) {
+                self.connections[place].log_close("the client did not authenticate in time");
+            } else if !self.connections[place].is_closing() {
                 bump(&self.port.metrics.io[self.index].handshakes_expired, 1);
                 self.connections[place].log_close("no connect request in time (nio.sessionlessCnxnTimeout)");
             }

@@ -9,6 +9,7 @@ pub mod io_thread;
 pub mod port;
 mod protocol;
 mod requests;
+pub(crate) mod sasl;
 pub mod sender;
 pub mod throttle;
 

@@ -2,6 +2,7 @@
 
 use super::admission::Admission;
 use super::descriptor_budget::DescriptorBudget;
+use super::sasl::{ClientSasl, Workers};
 use super::throttle::Gate;
 use crate::observability::metrics::Metrics;
 use crate::peer::address::resolve;
@@ -99,6 +100,8 @@ pub struct ClientPort {
     address: Mutex<Option<SocketAddr>>,
     pub admission: Mutex<Admission>,
     pub(crate) descriptors: DescriptorBudget,
+    pub(crate) sasl: Option<ClientSasl>,
+    pub(crate) sasl_workers: Workers,
     pub throttle: Mutex<Gate>,
     /// To the thread that answers four-letter words.
     pub admin: Sender<Command>,
@@ -129,6 +132,8 @@ impl ClientPort {
             io,
             address: Mutex::default(),
             admission: Mutex::default(),
+            sasl: None,
+            sasl_workers: Workers::default(),
             throttle: Mutex::new(gate),
             admin,
             links: Mutex::default(),

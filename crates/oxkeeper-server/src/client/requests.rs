@@ -177,6 +177,7 @@ impl Connection {
                 lock(&port.serving.watches).set_auth(self.link.conn, self.protocol.ids().clone());
                 Ok(true)
             }
+            Action::Sasl => self.take_sasl(port, &request, out),
             Action::Responded => Ok(true),
         }
     }

@@ -1,6 +1,7 @@
 //! Settings that [`Settings`] cannot hold, because programs construct it field by field.
 
 use super::Settings;
+use crate::client::sasl::ClientSasl;
 use crate::peer::auth::PeerAuth;
 use oxkeeper_config::Config;
 use std::io;
@@ -9,11 +10,12 @@ use std::io;
 #[derive(Clone, Debug, Default)]
 pub struct Extensions {
     pub(crate) peer_auth: PeerAuth,
+    pub(crate) client_sasl: Option<ClientSasl>,
 }
 
 impl Extensions {
     pub fn from_config(config: &Config) -> io::Result<Extensions> {
-        Ok(Extensions { peer_auth: PeerAuth::from_config(config)? })
+        Ok(Extensions { peer_auth: PeerAuth::from_config(config)?, client_sasl: ClientSasl::from_config(config)? })
     }
 }
 

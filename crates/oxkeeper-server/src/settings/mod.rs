@@ -311,6 +311,7 @@ fn others_can_heal(of: &EnsembleConfig) -> bool {
 
 mod extensions;
 mod http;
+mod sasl;
 mod tls;
 
 #[cfg(test)]

@@ -129,7 +129,8 @@ fn start_components<R: StateMachine + 'static>(
         ensemble.map(|ensemble| PeerPorts::bind(&context, ensemble.peers.clone(), &extensions)).transpose()?;
     let peers = peer_ports.as_ref().map(|ports| &ports.shared);
     let http_descriptors = http.as_ref().map_or(0, http::descriptors_needed);
-    let (client_ports, commands) = ClientPorts::bind(&context, client_options, http_descriptors)?;
+    let (client_ports, commands) =
+        ClientPorts::bind(&context, client_options, extensions.client_sasl.clone(), http_descriptors)?;
     let ClientPorts { client_address, secure_client_address, .. } = client_ports;
     let info = server_info(&context, &client_ports, ensemble.zip(peers), audit.is_some());
 
@@ -202,6 +203,7 @@ impl Running {
         }
         self.port.io.iter().for_each(|io| io.wake());
         self.io_threads.into_iter().for_each(join);
+        self.port.sasl_workers.stop();
         if let Some((peers, thread)) = self.peers {
             peers.stop();
             join(thread);

@@ -5,6 +5,7 @@ use super::components::Context;
 use crate::client::accept::{ClientListener, TlsMode, listen};
 use crate::client::io_thread::{self, IoThread};
 use crate::client::port::{ClientPort, Command, IoHandle};
+use crate::client::sasl::{ClientSasl, Workers};
 use crate::peer::listeners::Listeners;
 use crate::peer::poll_thread::{self, PollThread};
 use crate::peer::shared::PeerShared;
@@ -34,6 +35,7 @@ impl ClientPorts {
     pub fn bind(
         context: &Context,
         options: ClientPortOptions,
+        sasl: Option<ClientSasl>,
         http_descriptors: u64,
     ) -> Result<(ClientPorts, Receiver<Command>), StartError> {
         let Context { server, core, metrics, io_threads, .. } = context.clone();
@@ -48,6 +50,7 @@ impl ClientPorts {
         let (admin, commands) = channel();
         let mut port = ClientPort::new(server, core, metrics, options, handles, admin);
         port.descriptors.set_aside(http_descriptors);
+        port.sasl = sasl.inspect(|sasl| tracing::info!("clients can log in with SASL {}", sasl.mechanism()));
         let port = Arc::new(port);
         // Keep the configured IP, so that a membership with the same address does not move the port.
         let addresses = port.options.client_address.zip(client_address);
@@ -61,6 +64,7 @@ impl ClientPorts {
 
     /// Starts the I/O threads. The first one owns the listeners.
     pub fn start(mut self) -> io::Result<(Arc<ClientPort>, Vec<JoinHandle>)> {
+        Workers::start(&self.port)?;
         let mut threads = Vec::new();
         for (index, poll) in self.polls.into_iter().enumerate() {
             let thread = IoThread::new(self.port.clone(), index, poll, std::mem::take(&mut self.listeners))?;

@@ -1,7 +1,7 @@
 //! Checks the settings and the TLS stores by building the server's `Settings`.
 
 use super::report::{Report, Section, Status};
-use oxkeeper_config::{Config, options, read_text};
+use oxkeeper_config::{Config, options};
 use oxkeeper_server::http::HttpOptions;
 use oxkeeper_server::settings::Settings;
 use oxkeeper_tls::Context;
@@ -50,16 +50,6 @@ fn check_keys(config: &Config, out: &mut Section) {
     let ignored: Vec<_> = rows.filter(|row| row.status == options::Status::JvmOnly).map(|row| row.name).collect();
     if !ignored.is_empty() {
         out.warn(format!("ignored because they only tune the Java server: {}", ignored.join(", ")));
-    }
-    let section = &config.security.sasl_server_section;
-    if let Some(path) = &config.security.jaas_file
-        && let Ok(Some(text)) = read_text(path)
-        && text.split(|c: char| c.is_whitespace() || "{;\"".contains(c)).any(|word| word == section)
-    {
-        out.fail(format!(
-            "{} enables SASL, which is not supported; first move clients and ACLs to digest or x509",
-            path.display()
-        ));
     }
 }
 

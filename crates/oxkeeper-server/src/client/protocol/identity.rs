@@ -6,19 +6,28 @@ use oxkeeper_proto::frame;
 use oxkeeper_proto::jute::{Reader, Writer};
 use oxkeeper_replica::auth::{self, AuthVerdict};
 use oxkeeper_replica::options::AuthOptions;
-use oxkeeper_types::{ErrorCode, Id, Zxid};
+use oxkeeper_sasl::ServerStep;
+use oxkeeper_types::{ErrorCode, Id, Xid, Zxid};
 use std::net::IpAddr;
 use std::sync::Arc;
+
+/// Auth packets and SASL tokens before enforced authentication succeeds. Clients resend all their credentials on connecting.
+pub(super) const ATTEMPTS_MAX: u16 = 1024;
+/// Rejected tokens that `allowSaslFailedClients` tolerates on one connection.
+pub(super) const SASL_FAILURES_MAX: u8 = 8;
 
 pub(super) struct Identity {
     peer: IpAddr,
     /// Replaced on every change, because submitted requests and the watch table share it.
     ids: Arc<[Id]>,
+    pub sasl_enabled: bool,
+    attempts: u16,
+    sasl_failures: u8,
 }
 
 impl Identity {
     pub fn new(peer: IpAddr) -> Identity {
-        Identity { peer, ids: Arc::new([auth::ip_id(peer)]) }
+        Identity { peer, ids: Arc::new([auth::ip_id(peer)]), sasl_enabled: false, attempts: 0, sasl_failures: 0 }
     }
 
     pub fn ids(&self) -> &Arc<[Id]> {
@@ -28,6 +37,10 @@ impl Identity {
     /// Whether the client satisfies `enforce.auth.schemes`.
     pub fn meets_enforcement(&self, options: &AuthOptions) -> bool {
         auth::meets_enforcement(options, &self.ids)
+    }
+
+    pub fn is_out_of_attempts(&self, options: &AuthOptions) -> bool {
+        self.attempts >= ATTEMPTS_MAX && !self.meets_enforcement(options)
     }
 
     pub fn add_certificate(&mut self, options: &AuthOptions, subject: &str) {
@@ -42,6 +55,7 @@ impl Identity {
         options: &AuthOptions,
         out: &mut Vec<u8>,
     ) -> Result<Action, ProtocolError> {
+        self.attempts = self.attempts.saturating_add(1);
         let packet = AuthRequest::read(&mut Reader::unbounded(request.body)).map_err(ProtocolError::MalformedAuth)?;
         let mut ids = self.ids.to_vec();
         let scheme = packet.scheme.as_deref();
@@ -59,17 +73,55 @@ impl Identity {
         }
     }
 
-    /// Behaves like ZooKeeper without a SASL server: any token gets an empty success response and proves nothing.
-    pub fn on_sasl_token(&self, request: &Request, out: &mut Vec<u8>) -> Result<Action, ProtocolError> {
-        let packet = SaslRequest::read(&mut Reader::unbounded(request.body)).map_err(ProtocolError::MalformedSasl)?;
-        if packet.token.is_none() {
-            return Err(ProtocolError::NullSaslToken);
+    /// Without a mechanism, any token gets an empty success response and proves nothing, as in ZooKeeper.
+    pub fn on_sasl_token(&mut self, request: &Request, out: &mut Vec<u8>) -> Result<Action, ProtocolError> {
+        if self.sasl_enabled {
+            return Ok(Action::Sasl);
         }
-        frame::append(out, |body| {
-            let mut writer = Writer::new(body);
-            ReplyHeader { xid: request.xid, zxid: Zxid::ZERO, error: 0 }.write(&mut writer);
-            writer.buffer(None);
-        });
+        sasl_token(request)?;
+        self.respond_to_sasl(request.xid, ErrorCode::Ok, None, out);
         Ok(Action::Responded)
     }
+
+    pub fn on_sasl_step(&mut self, xid: Xid, step: &ServerStep, options: &AuthOptions, out: &mut Vec<u8>) {
+        let token = match step {
+            ServerStep::Challenge(token) => Some(token.as_slice()),
+            ServerStep::Done { token, identity } => {
+                let mut ids = self.ids.to_vec();
+                auth::add_sasl_ids(options, identity, &mut ids);
+                self.ids = ids.into();
+                token.as_deref()
+            }
+        };
+        self.respond_to_sasl(xid, ErrorCode::Ok, token, out);
+    }
+
+    /// Follows `ZooKeeperServer.processSasl`.
+    pub fn on_sasl_failure(&mut self, xid: Xid, tolerate: bool, options: &AuthOptions, out: &mut Vec<u8>) -> bool {
+        let code = if options.enforced_schemes.iter().any(|scheme| scheme == "sasl") {
+            ErrorCode::SessionClosedRequireSaslAuth
+        } else if tolerate && self.sasl_failures < SASL_FAILURES_MAX {
+            self.sasl_failures += 1;
+            ErrorCode::Ok
+        } else {
+            ErrorCode::AuthFailed
+        };
+        self.respond_to_sasl(xid, code, None, out);
+        code == ErrorCode::Ok
+    }
+
+    fn respond_to_sasl(&mut self, xid: Xid, code: ErrorCode, token: Option<&[u8]>, out: &mut Vec<u8>) {
+        self.attempts = self.attempts.saturating_add(1);
+        frame::append(out, |body| {
+            let mut writer = Writer::new(body);
+            ReplyHeader { xid, zxid: Zxid::ZERO, error: code.number() }.write(&mut writer);
+            writer.buffer(token);
+        });
+    }
+}
+
+/// Decodes the token of a SASL request.
+pub(in crate::client) fn sasl_token<'a>(request: &Request<'a>) -> Result<&'a [u8], ProtocolError> {
+    let packet = SaslRequest::read(&mut Reader::unbounded(request.body)).map_err(ProtocolError::MalformedSasl)?;
+    packet.token.ok_or(ProtocolError::NullSaslToken)
 }

@@ -14,11 +14,13 @@ mod tests;
 
 use crate::shared::connection::order::{Class, Order};
 use identity::Identity;
+pub(super) use identity::sasl_token;
 use oxkeeper_proto::client::{ConnectRequest, ReplyHeader, RequestHeader};
 use oxkeeper_proto::frame::{self, FourLetterWord, Frame, TELNET_CLOSE};
 use oxkeeper_proto::jute::{DecodeError, Reader, Writer};
 use oxkeeper_replica::options::AuthOptions;
 use oxkeeper_replica::pipeline::route::{Route, route};
+use oxkeeper_sasl::ServerStep;
 use oxkeeper_types::{ErrorCode, Id, Millis, OpCode, SessionId, Xid, Zxid};
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -73,6 +75,8 @@ pub(super) enum Action {
     Responded,
     /// The response is in the output, and [`Protocol::ids`] may have changed.
     Authenticated,
+    /// Evaluate its [`sasl_token`], then call [`Protocol::on_sasl_step`] or [`Protocol::on_sasl_failure`].
+    Sasl,
 }
 
 /// A reason to close the connection. Any response that the client is owed is already in the output.
@@ -98,6 +102,8 @@ pub(super) enum ProtocolError {
     MalformedSasl(DecodeError),
     #[error("the SASL token is null")]
     NullSaslToken,
+    #[error("too many authentication requests")]
+    TooManyAttempts,
 }
 
 pub(super) struct Protocol {
@@ -118,6 +124,12 @@ impl Protocol {
             identity: Identity::new(peer),
             frame_bytes_max,
         }
+    }
+
+    /// Sets whether the server has a SASL mechanism.
+    pub fn with_sasl(mut self, enabled: bool) -> Protocol {
+        self.identity.sasl_enabled = enabled;
+        self
     }
 
     pub fn phase(&self) -> Phase {
@@ -141,6 +153,21 @@ impl Protocol {
     /// Since when the server has been waiting for the client to send its handshake or to read the final output.
     pub fn waiting_since(&self) -> Option<Millis> {
         matches!(self.phase, Phase::Fresh | Phase::Closing).then_some(self.since)
+    }
+
+    /// When the connection was opened, if it has a session but not the authentication that the server enforces.
+    pub fn unauthenticated_since(&self, options: &AuthOptions) -> Option<Millis> {
+        (self.phase == Phase::Established && !self.identity.meets_enforcement(options)).then_some(self.since)
+    }
+
+    /// Responds to a valid SASL token. The identity in `step` is the ID for ACLs.
+    pub fn on_sasl_step(&mut self, xid: Xid, step: &ServerStep, options: &AuthOptions, out: &mut Vec<u8>) {
+        self.identity.on_sasl_step(xid, step, options, out);
+    }
+
+    /// Responds to an invalid SASL token, and returns whether the connection stays open.
+    pub fn on_sasl_failure(&mut self, xid: Xid, tolerate: bool, options: &AuthOptions, out: &mut Vec<u8>) -> bool {
+        self.identity.on_sasl_failure(xid, tolerate, options, out)
     }
 
     /// The TLS handshake verified a client certificate with this subject.
@@ -229,6 +256,9 @@ impl Protocol {
         out: &mut Vec<u8>,
     ) -> Result<Action, ProtocolError> {
         match request.route {
+            Route::Auth | Route::Sasl if self.identity.is_out_of_attempts(options) => {
+                Err(ProtocolError::TooManyAttempts)
+            }
             Route::Auth => self.identity.on_auth_packet(request, options, out),
             Route::Sasl => self.identity.on_sasl_token(request, out),
             _ if !self.identity.meets_enforcement(options) => {

@@ -160,3 +160,30 @@ fn malformed_input_is_an_error() {
     assert!(matches!(h.send(&request(OpCode::CreateSession, &[])), Err(ProtocolError::UnknownOp(-10))));
     h.expect_response(ErrorCode::Unimplemented);
 }
+
+#[test]
+fn only_a_completed_sasl_exchange_meets_enforcement() {
+    let mut h = Harness::established();
+    h.protocol = h.protocol.with_sasl(true);
+    h.auth.enforced_schemes = vec!["sasl".into()];
+    h.auth.sasl_super_users = vec!["root".into()];
+    assert_eq!(h.send(&request(OpCode::Sasl, &[Some("")])).unwrap(), Some(Action::Sasl));
+    h.protocol.on_sasl_step(XID, &ServerStep::Challenge(vec![1]), &h.auth, &mut h.out);
+    h.expect_response(ErrorCode::Ok);
+    assert_eq!(h.protocol.unauthenticated_since(&h.auth), Some(Millis(5)));
+    h.protocol.on_sasl_step(XID, &ServerStep::Done { token: None, identity: "root".into() }, &h.auth, &mut h.out);
+    assert_eq!(h.schemes(), ["ip", "sasl", "super"]);
+    assert_eq!(h.protocol.unauthenticated_since(&h.auth), None);
+}
+
+#[test]
+fn authentication_attempts_are_bounded() {
+    let mut h = Harness::established();
+    let tolerated = (0..100).take_while(|_| h.protocol.on_sasl_failure(XID, true, &h.auth, &mut h.out)).count();
+    assert_eq!(tolerated, usize::from(identity::SASL_FAILURES_MAX));
+
+    let mut h = Harness::established();
+    h.auth.enforced_schemes = vec!["sasl".into()];
+    let accepted = (0..2000).take_while(|_| h.send(&request(OpCode::Sasl, &[Some("")])).is_ok()).count();
+    assert_eq!(accepted, usize::from(identity::ATTEMPTS_MAX));
+}

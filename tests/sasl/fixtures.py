@@ -1,0 +1,130 @@
+"""A KDC, servers with SASL, and a client that shows each SASL response. Builds on tests/admin/harness.py."""
+
+import os
+import pathlib
+import struct
+import subprocess
+
+from harness import TIMEOUT, Client, Server, equal, jute, wait
+from puresasl.client import SASLClient
+
+HERE = pathlib.Path(__file__).resolve().parent
+PROVIDER = "authProvider.1=org.apache.zookeeper.server.auth.SASLAuthenticationProvider"
+REQUIRED = "sessionRequireClientSASLAuth=true"
+DIGEST_MODULE = "org.apache.zookeeper.server.auth.DigestLoginModule required"
+KERBEROS_MODULE = "com.sun.security.auth.module.Krb5LoginModule required"
+USERS = f'{DIGEST_MODULE} user_bob="hunter-bob" user_eve="hunter-eve" user_super="hunter-super"'
+QUICK_JVM = ["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC"]
+NO_AUTH, AUTH_FAILED, SASL_REQUIRED = -102, -115, -124
+
+
+def output(*command, **options):
+    result = subprocess.run(command, capture_output=True, text=True, timeout=5 * TIMEOUT, check=False, **options)
+    assert result.returncode == 0, f"{command[0]}: {result.stdout[-1000:]} {result.stderr[-2000:]}"
+    return result.stdout
+
+
+class Kdc:
+    """Also points this process and its children at the realm."""
+
+    def __init__(self, scope):
+        self.dir = scope.dir
+        scope.callback(output, HERE / "kdc", "stop", self.dir)
+        keytabs = ["server=zookeeper/localhost", "numeric=zookeeper/127.0.0.1", "app=app/node1"]
+        output(HERE / "kdc", "start", self.dir, *keytabs)
+        os.environ.update(KRB5_CONFIG=str(self.dir / "krb5.conf"), KRB5CCNAME=f"FILE:{self.dir}/ccache")
+        self.kinit()
+
+    def kinit(self):
+        output("kinit", "-kt", self.dir / "app.keytab", "app/node1")
+
+    def admin(self, *arguments):
+        output(HERE / "kdc", "admin", self.dir, *arguments)
+
+    def module(self, keytab="server", principal="zookeeper/localhost"):
+        options = f'keyTab="{self.dir}/{keytab}.keytab" principal="{principal}@EXAMPLE.COM"'
+        return f"{KERBEROS_MODULE} useKeyTab=true storeKey=true useTicketCache=false {options}"
+
+
+def launch(server, module, section="Server", flags=""):
+    (server.dir / "jaas.conf").write_text(f"{section} {{\n{module};\n}};\n", encoding="utf-8")
+    (server.dir / "zoo.cfg").write_text("\n".join([*server.lines, PROVIDER, "4lw.commands.whitelist=*\n"]))
+    flags += f" -Djava.security.auth.login.config=jaas.conf -Djava.security.krb5.conf={os.environ['KRB5_CONFIG']}"
+    variables = {"SERVER_JVMFLAGS": " ".join([flags, *QUICK_JVM]), "KRB5_CONFIG": os.devnull}
+    return server.spawn([*server.program, server.dir / "zoo.cfg"], variables)
+
+
+def start(scope, module, *lines, **options):
+    server = Server(scope, "admin.enableServer=false", *lines, program=scope.program)
+    launch(server, module, **options)
+    wait("a serving server", lambda: server.process.poll() is not None or b"Mode:" in query(server, "srvr", 2))
+    equal(server.process.poll(), None)
+    return server
+
+
+def query(server, word, timeout=TIMEOUT):
+    with server.connect(server.port) as connection:
+        connection.settimeout(timeout)
+        connection.sendall(word.encode())
+        return connection.makefile("rb").read()
+
+
+def password(user, text=None):
+    return SASLClient("zk-sasl-md5", "zookeeper", "DIGEST-MD5", username=user, password=text or f"hunter-{user}")
+
+
+def ticket(host="localhost", **options):
+    return SASLClient(host, "zookeeper", "GSSAPI", **options)
+
+
+class Session(Client):
+    def __init__(self, server):
+        super().__init__(server.connect(server.port))
+        self.sent = []
+
+    def send(self, *fields):
+        self.connection.sendall(jute(len(jute(*fields)), *fields))
+
+    def receive(self):
+        return self.input.read(*struct.unpack(">i", self.input.read(4)))
+
+    def token(self, token):
+        """Returns the error code and the server's token."""
+        self.sent.append(token)
+        response = self.exchange(9, 102, len(token), token)
+        xid, zxid, code, length = struct.unpack_from(">iqii", response)
+        equal((xid, zxid), (9, 0))
+        return code, None if length < 0 else response[20:]
+
+    def attempt(self, mechanism):
+        """Returns the last error code."""
+        token = mechanism.process(None)
+        while True:
+            code, challenge = self.token(token or b"")
+            if challenge is None:
+                return code
+            token = mechanism.process(challenge)
+            if mechanism.complete and token is None:
+                return code
+
+    def log_in(self, mechanism):
+        equal(self.attempt(mechanism), 0)
+        return self
+
+    def names(self):
+        """The `sasl` IDs that whoAmI reports."""
+        rest, strings = self.exchange(1, 107)[20:], []
+        while rest:
+            end = 4 + int.from_bytes(rest[:4], "big")
+            strings.append(rest[4:end].decode())
+            rest = rest[end:]
+        return [name for scheme, name in zip(strings[::2], strings[1::2], strict=True) if scheme == "sasl"]
+
+    def create_for(self, path, name):
+        equal(self.call(1, path, "", 1, 31, "sasl", name, 0), 0)
+
+    def read(self, path):
+        return self.call(4, path, b"\0")
+
+    def expect_close(self):
+        equal(self.input.read(), b"")
