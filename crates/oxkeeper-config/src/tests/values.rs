@@ -74,8 +74,8 @@ fn keys_that_the_reference_reads_as_properties_only_may_stand_in_the_file() {
     assert_eq!((c.tree.container_check_interval_ms, c.tree.containers_per_minute_max), (5, 6));
     assert_eq!(c.tree.container_never_used_ms_max, Some(7));
     assert_eq!(c.security.jaas_file, Some(PathBuf::from("/jaas.conf")));
-    // The two that are read and not obeyed yet are named in one warning, and jute.maxbuffer in another; nothing else is wrong.
-    assert_eq!((c.storage.fsync_warning_threshold_ms, c.warnings.len()), (8, 2));
+    // The only warning is about jute.maxbuffer.
+    assert_eq!((c.storage.fsync_warning_threshold_ms, c.warnings.len()), (8, 1));
     let c = with_property("", "fsync.warningthresholdms", "20");
     assert_eq!(c.storage.fsync_warning_threshold_ms, 20);
     assert_eq!(with_property("", "jute.maxbuffer", "0x100000").client.request_bytes_max, 1 << 20);
