@@ -112,6 +112,11 @@ impl Tree {
         self.owned.ephemerals
     }
 
+    /// How many ephemeral nodes a session owns.
+    pub fn ephemerals_count_of(&self, session: SessionId) -> usize {
+        self.owned.sessions.get(&session).map_or(0, |list| list.len)
+    }
+
     /// The paths of a session's ephemeral nodes, in order of creation.
     pub fn ephemerals_of(&self, session: SessionId) -> impl Iterator<Item = String> + '_ {
         self.ephemeral_ids(session).map(|id| self.path_of(id))

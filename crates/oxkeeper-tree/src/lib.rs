@@ -20,6 +20,7 @@ mod apply;
 mod change;
 mod container;
 mod content;
+mod cursor;
 mod digest;
 mod ephemeral;
 mod image;

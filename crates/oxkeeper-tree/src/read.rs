@@ -9,8 +9,8 @@ use oxkeeper_types::{AclList, Owner, Stat, StatPersisted, Zxid};
 /// A node as it is now.
 #[derive(Clone, Copy)]
 pub struct Node<'a> {
-    tree: &'a Tree,
-    id: NodeId,
+    pub(crate) tree: &'a Tree,
+    pub(crate) id: NodeId,
 }
 
 impl<'a> Node<'a> {

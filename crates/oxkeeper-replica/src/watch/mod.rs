@@ -12,6 +12,7 @@
 //! - [`summary`]: for the operator;
 //! - `paths`, `watchers`, `recursive`: how the table stays small.
 
+mod cursor;
 mod kinds;
 mod paths;
 mod recursive;

@@ -92,6 +92,12 @@ impl Paths {
     pub fn set_word(&mut self, id: PathId, word: Word) {
         self.entries[id.0 as usize].word = word.0;
     }
+    pub fn slot_count(&self) -> usize {
+        self.entries.len()
+    }
+    pub fn in_slot(&self, slot: usize) -> Option<PathId> {
+        (self.entries.get(slot)?.length != FREE).then_some(PathId(slot as u32))
+    }
     /// All paths, by number.
     pub fn ids(&self) -> impl Iterator<Item = PathId> + '_ {
         (0..self.entries.len() as u32).map(PathId).filter(|id| self.entries[id.0 as usize].length != FREE)

@@ -18,7 +18,7 @@ pub struct WatchTable {
     /// By slot. `None`: the slot is free.
     pub(super) conns: Vec<Option<Conn>>,
     free_slots: Vec<Slot>,
-    slots: HashMap<ConnId, Slot, FixedState>,
+    pub(super) slots: HashMap<ConnId, Slot, FixedState>,
     pub(super) paths: Paths,
     /// Of paths with more than one watcher.
     pub(super) lists: Vec<Watchers>,
