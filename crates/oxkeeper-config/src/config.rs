@@ -155,6 +155,7 @@ impl Config {
         if slow_ms != SLOW_REQUEST_MS_DEFAULT {
             properties.insert(SLOW_REQUEST_PROPERTY.into(), slow_ms.to_string());
         }
+        crate::settings::console::read(r, &mut properties)?;
         Ok(Config {
             config_file,
             config_text,

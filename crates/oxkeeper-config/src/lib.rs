@@ -31,6 +31,7 @@ pub use lint::is_misspelling;
 pub use report::{At, ConfigError, Warning};
 pub use settings::admin::{AdminServer, Audit, LogFile, LogLevel, Metrics, MetricsProvider, ServerLog, StallDetector};
 pub use settings::client::{ClientEdge, ConnectionThrottle, FourLetterWords, Limits, RequestThrottle, Sessions};
+pub use settings::console::Console;
 pub use settings::ensemble::{ElectionSettings, EnsembleConfig, QuorumSasl};
 pub use settings::security::{ClientAuth, Secret, Security, Store, Tls};
 pub use settings::storage::{Compression, Storage, Tree};

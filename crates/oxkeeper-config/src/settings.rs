@@ -2,6 +2,7 @@
 
 pub(crate) mod admin;
 pub(crate) mod client;
+pub(crate) mod console;
 pub(crate) mod ensemble;
 pub(crate) mod security;
 pub(crate) mod storage;

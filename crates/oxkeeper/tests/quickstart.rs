@@ -47,10 +47,12 @@ fn it_starts_three_servers_says_how_to_go_on_and_keeps_the_data() {
     assert!(welcome.contains(&connect) && welcome.contains("leader       server "), "{welcome}");
     assert!(welcome.contains(scratch.0.to_str().unwrap()) && welcome.contains("kill -9"), "{welcome}");
     let urls: Vec<_> = welcome.split_whitespace().filter_map(|word| word.strip_prefix("http://127.0.0.1:")).collect();
-    assert_eq!(urls.len(), 6, "{welcome}");
+    assert_eq!(urls.len(), 7, "{welcome}");
+    assert!(urls[0].ends_with("/ui"), "{welcome}");
     for (port, path) in urls.iter().map(|url| url.split_once('/').unwrap()) {
         assert!(
-            ask(port.parse().unwrap(), &format!("GET /{path} HTTP/1.0\r\n\r\n")).starts_with("HTTP/1.0 200"),
+            ask(port.parse().unwrap(), &format!("GET /{path} HTTP/1.0\r\nHost: localhost\r\n\r\n"))
+                .starts_with("HTTP/1.0 200"),
             "{path}"
         );
     }

@@ -21,6 +21,27 @@ pub(super) const ROWS: &[OptionDef] = &[
     g("admin.serverAddress", Kind::Host { default: "0.0.0.0" }, "Bind address of the AdminServer."),
     g("admin.serverPort", port(8080), "Port of the AdminServer; 0 picks a free one."),
     g("admin.commandURL", text("/commands"), "Path of the commands."),
+    g("admin.console.enabled", flag(false), "Serve the web console at /ui. Difference: Oxkeeper only."),
+    g(
+        "admin.console.writable",
+        flag(false),
+        "Let console users change the znodes that their ACLs allow. Difference: Oxkeeper only.",
+    ),
+    g(
+        "admin.console.requireLogin",
+        flag(false),
+        "Require a console login on loopback too; set it behind a proxy. Difference: Oxkeeper only.",
+    ),
+    g(
+        "admin.console.users",
+        Kind::Secret,
+        "Digest IDs (user:hash) that may log in to the console, separated by commas. Difference: Oxkeeper only.",
+    ),
+    g(
+        "admin.console.hosts",
+        Kind::List { default: "" },
+        "Further host names under which browsers reach the console. Difference: Oxkeeper only.",
+    ),
     g("admin.idleTimeout", int(Unit::Ms, MIN_INT, 30_000), "Time an HTTP connection may be idle."),
     g("admin.httpVersion", int(Unit::Count, MIN_INT, 11), "HTTP version of the AdminServer.").jvm(),
     g(

@@ -5,7 +5,7 @@ pub mod four_letter;
 pub(crate) mod mntr;
 pub(crate) mod prometheus;
 pub mod report;
-mod text;
+pub(crate) mod text;
 
 use crate::admin::report::Reporter;
 use crate::client::port::Command;

@@ -44,7 +44,7 @@ fn identities(app: &App, caller: &Caller, headers: &HeaderMap, header: &[u8]) ->
     (verdict == AuthVerdict::Accepted && !ids.is_empty() && auth::meets_enforcement(options, &ids)).then_some(ids)
 }
 
-fn client_address(app: &App, caller: &Caller, headers: &HeaderMap) -> Option<IpAddr> {
+pub(super) fn client_address(app: &App, caller: &Caller, headers: &HeaderMap) -> Option<IpAddr> {
     match headers.get("x-forwarded-for").filter(|_| app.options.trust_forwarded_for) {
         Some(chain) => chain.to_str().ok()?.split(',').next()?.trim().parse().ok(),
         None => Some(caller.address),

@@ -20,6 +20,8 @@ const BACKLOG: u32 = 1024;
 const ACCEPT_RETRY: Duration = Duration::from_secs(1);
 /// The listener, a connection that is about to replace another, the poller and the workers' files.
 const OVERHEAD_DESCRIPTORS: usize = 10;
+/// Three concurrent queries to each of ten other members.
+const CONSOLE_DESCRIPTORS: usize = 30;
 
 /// Per port.
 fn connections_max() -> usize {
@@ -28,7 +30,8 @@ fn connections_max() -> usize {
 
 /// The file descriptors that client connections must leave to the HTTP ports.
 pub(crate) fn descriptors_needed(options: &HttpOptions) -> u64 {
-    (options.ports() * (connections_max() + OVERHEAD_DESCRIPTORS)) as u64
+    let console = if options.console.is_some() { CONSOLE_DESCRIPTORS } else { 0 };
+    (options.ports() * (connections_max() + OVERHEAD_DESCRIPTORS) + console) as u64
 }
 
 pub(super) fn spawn(app: &Arc<App>, endpoint: &Endpoint, router: Router) {

@@ -1,4 +1,4 @@
-//! The AdminServer and the Prometheus port.
+//! The AdminServer, the web console and the Prometheus port.
 //!
 //! One thread runs all HTTP connections. Anything that takes a lock or touches a file runs on a small worker pool, so
 //! probes get a response while a slow command is in progress. The simulator never starts this layer.
@@ -7,6 +7,7 @@ mod auth;
 mod backup;
 mod commands;
 mod connection;
+mod console;
 mod listener;
 pub(crate) mod options;
 mod response;

@@ -1,6 +1,6 @@
 //! Options of the HTTP ports.
 
-use oxkeeper_config::AdminServer;
+use oxkeeper_config::{AdminServer, Console};
 use oxkeeper_machine::sync::Arc;
 use oxkeeper_tls::Context;
 use oxkeeper_types::ensemble::HostPort;
@@ -14,6 +14,7 @@ pub struct HttpOptions {
     pub(crate) prometheus: Option<Endpoint>,
     pub(crate) client_address: Option<HostPort>,
     pub(crate) commands: AdminServer,
+    pub(crate) console: Option<Console>,
     pub(crate) idle_timeout: Duration,
     pub(crate) trust_forwarded_for: bool,
     /// With secrets masked.

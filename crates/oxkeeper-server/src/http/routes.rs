@@ -1,7 +1,7 @@
 //! The paths of both ports, and the checks that apply to every request.
 
 use super::response::json_response;
-use super::{App, commands};
+use super::{App, commands, console};
 use crate::admin::prometheus as exposition;
 use axum::Router;
 use axum::extract::{Request, State};
@@ -22,6 +22,7 @@ pub(super) fn admin(app: &Arc<App>) -> Router {
         .route("/livez", get(async || "ok\n"))
         .route("/readyz", get(readiness))
         .route("/version", get(version))
+        .merge(console::routes(app))
         // `admin.commandURL` is arbitrary text, so it cannot be a route pattern.
         .fallback(command);
     with_common_routes(router, app)
@@ -68,6 +69,9 @@ async fn command(State(app): State<Arc<App>>, request: Request) -> Response {
     match uri.path().strip_prefix(base) {
         Some("" | "/") => commands::index(base, request.method()),
         Some(rest) if rest.starts_with('/') => commands::run(&app, &rest[1..], request).await,
+        _ if matches!(uri.path(), "/ui" | "/ui/") => {
+            text(StatusCode::NOT_FOUND, "the web console is off; set admin.console.enabled=true and restart")
+        }
         _ => text(StatusCode::NOT_FOUND, &format!("unknown path; use {base}/, /metrics, /livez, /readyz or /version")),
     }
 }

@@ -33,6 +33,7 @@ impl HttpOptions {
             prometheus: prometheus(config),
             client_address: config.client.client_address.clone(),
             commands: config.admin.clone(),
+            console: config.console(),
             idle_timeout: config.admin.idle_timeout_ms.map_or(YEAR, Duration::from_millis),
             trust_forwarded_for: config.security.use_x_forwarded_for,
             initial_configuration,

@@ -2,6 +2,7 @@
 //!
 //! What is there is left as it is: people may change a configuration and start again. Must not start anything.
 
+use oxkeeper_config::Config;
 use std::fs;
 use std::io::{self, ErrorKind, Write};
 use std::net::TcpListener;
@@ -117,8 +118,11 @@ impl Layout {
             member.client_port
         );
         if self.members.len() > 1 {
-            for Member { id, quorum_port, election_port, .. } in &self.members {
-                text.push_str(&format!("server.{id}=127.0.0.1:{quorum_port}:{election_port}\n"));
+            for Member { id, quorum_port, election_port, client_port, .. } in &self.members {
+                // With the client port, so that the console can query the other servers.
+                text.push_str(&format!(
+                    "server.{id}=127.0.0.1:{quorum_port}:{election_port};127.0.0.1:{client_port}\n"
+                ));
             }
         }
         text
@@ -127,15 +131,30 @@ impl Layout {
 
 impl Member {
     /// Properties and not lines of zoo.cfg, so that existing directories get them too. The file overrides them.
-    pub fn properties(&self) -> [String; 2] {
-        ["zookeeper.admin.serverAddress=127.0.0.1".into(), format!("zookeeper.admin.serverPort={}", self.admin_port)]
+    pub fn properties(&self) -> [String; 3] {
+        [
+            "zookeeper.admin.serverAddress=127.0.0.1".into(),
+            format!("zookeeper.admin.serverPort={}", self.admin_port),
+            "zookeeper.admin.console.enabled=true".into(),
+        ]
     }
 
     /// The URLs of the commands and of the metrics, unless an edit has turned the AdminServer off.
     pub fn urls(&self) -> Option<(String, String)> {
-        let admin = crate::server::configuration_in(self.config.to_str()?, &self.properties()).ok()?.admin;
-        let root = format!("{}://{}", if admin.force_https { "https" } else { "http" }, admin.address);
+        let (root, Config { admin, .. }) = self.admin_root()?;
         admin.enabled.then(|| (format!("{root}{}", admin.command_url), format!("{root}/metrics")))
+    }
+
+    /// The URL of the web console, unless an edit has turned it off.
+    pub fn console_url(&self) -> Option<String> {
+        let (root, config) = self.admin_root()?;
+        config.console().map(|_| format!("{root}/ui"))
+    }
+
+    fn admin_root(&self) -> Option<(String, Config)> {
+        let config = crate::server::configuration_in(self.config.to_str()?, &self.properties()).ok()?;
+        let scheme = if config.admin.force_https { "https" } else { "http" };
+        Some((format!("{scheme}://{}", config.admin.address), config))
     }
 
     /// The end of its log.
@@ -152,8 +171,9 @@ fn free_port(preferred: u16) -> u16 {
     bind(preferred).or_else(|_| bind(0)).map_or(preferred, |address| address.port())
 }
 
+/// Without the client addresses, which earlier releases did not write.
 fn members_of(config: &str) -> Vec<&str> {
-    config.lines().filter(|line| line.starts_with("server.")).collect()
+    config.lines().filter(|line| line.starts_with("server.")).filter_map(|line| line.split(';').next()).collect()
 }
 fn client_port_of(config: &str) -> Option<&str> {
     config.lines().find_map(|line| line.strip_prefix("clientPort="))

@@ -44,6 +44,12 @@ pub fn print_welcome(layout: &Layout, states: &[State]) {
     let leader = states.iter().find(|state| state.health.is_leading());
     say!("");
     say!("  connect to   {}", layout.connect_string());
+    // A follower's, because the text below suggests killing the leader.
+    if let Some(url) =
+        states.iter().min_by_key(|state| state.health.is_leading()).and_then(|state| state.member.console_url())
+    {
+        say!("  web console  {url}");
+    }
     match leader {
         Some(State { member, process, .. }) => {
             say!("  leader       server {} (port {}, process {process})", member.id, member.client_port);

@@ -21,7 +21,7 @@ fn zab(app: &App) -> Result<Option<ZabReport>, Failure> {
     Ok(app.backend.reporter.core().ok_or_else(Failure::not_serving)?.zab)
 }
 
-fn membership(app: &App) -> Option<Ensemble> {
+pub fn membership(app: &App) -> Option<Ensemble> {
     app.backend.info.ensemble.as_ref()?;
     let text = app.backend.reporter.members_text();
     Ensemble::from_text(&String::from_utf8_lossy(&text), MemberRules { multi_address: true }).ok()

@@ -5,6 +5,8 @@ mod ensemble;
 mod move_leader;
 mod server;
 
+pub(super) use ensemble::membership;
+
 use super::response::{Failure, success};
 use super::{App, backup};
 use Action::{Always, MoveLeader, Restore, Serving, Snapshot};

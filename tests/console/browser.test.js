@@ -1,0 +1,281 @@
+// Drives the console of a three-server ensemble in Chromium. The tests share one page and run in order.
+//
+// Screenshots go to target/console. UPDATE_DOCS=1 also replaces those in docs/pictures. CONSOLE_FROM_DISK=1 serves the
+// scripts and styles from the source tree, so that changing them needs no build.
+
+import axe from "axe-core";
+import assert from "node:assert/strict";
+import { execSync } from "node:child_process";
+import { basename } from "node:path";
+import { after, afterEach, test } from "node:test";
+import { chromium } from "playwright-core";
+import { CONFIG, SETTINGS, populate, underLoad } from "./sample.js";
+import { OXKEEPER, PATIENCE_MS, ROOT, ZOOKEEPER, certificate, mode, start, stopAll, until } from "./servers.js";
+
+const { UPDATE_DOCS, CONSOLE_FROM_DISK, TEST_FULL } = process.env;
+const DESKTOP = { width: 1360, height: 860 };
+const hasJava = TEST_FULL === "yes" || UPDATE_DOCS;
+
+const settings = { "admin.console.writable": true, "admin.portUnification": true, ...certificate(90).stores };
+const servers = await start(settings, [OXKEEPER, OXKEEPER, hasJava ? ZOOKEEPER : OXKEEPER]);
+const withMode = async (wanted) => servers[(await Promise.all(servers.map(mode))).indexOf(wanted)];
+const home = await withMode("follower");
+const clients = await populate([home, ...servers.filter((server) => server !== home)]);
+const [client] = clients;
+
+const executablePath = String(execSync('command -v "${CHROMIUM:-chromium}"')).trim();
+const browser = await chromium.launch({ executablePath, args: ["--disable-gpu", "--disable-quic"] });
+const page = await browser.newPage({ viewport: DESKTOP, baseURL: home.url, locale: "en-GB", timezoneId: "UTC", reducedMotion: "reduce" });
+page.setDefaultTimeout(PATIENCE_MS);
+if (CONSOLE_FROM_DISK) {
+  await page.route("**/ui/assets/*", (route) => route.fulfill({ path: `${ROOT}/crates/oxkeeper-server/console/${basename(route.request().url())}` }));
+}
+
+const faults = [];
+page.on("pageerror", (error) => faults.push(error.stack));
+page.on("console", (message) => /Content Security|Trusted/.test(message.text()) && faults.push(message.text()));
+page.on("request", (request) => new URL(request.url()).hostname !== "127.0.0.1" && faults.push(request.url()));
+afterEach(() => assert.deepEqual(faults.splice(0), []));
+after(() => browser.close().finally(stopAll));
+
+const region = (name) => page.getByRole("region", { name, exact: true });
+const see = (text, within = page) => within.getByText(text).first().waitFor();
+const press = (name, within = page) => within.getByRole("button", { name, exact: true }).click();
+const follow = (name, within = page) => within.getByRole("link", { name }).first().click();
+const title = (name) => page.getByRole("heading", { level: 1, name, exact: true }).waitFor();
+const member = ({ id }) => region("Members").getByRole("row", { name: `Server ${id}` });
+const dialog = page.getByRole("dialog");
+const draft = page.getByLabel("Your data");
+
+async function search(text) {
+  await page.getByLabel("Search paths and data").fill(text);
+  await page.keyboard.press("Enter");
+}
+
+async function open(path) {
+  await search(path);
+  await title(basename(path));
+}
+
+async function logIn(user, password = `${user}-password`) {
+  await page.getByLabel("User").fill(user);
+  await page.getByLabel("Password").fill(password);
+  await page.keyboard.press("Enter");
+}
+
+/** Takes a screenshot, runs axe-core, and checks that the page fits the window. */
+async function inspect(name) {
+  await page.screenshot({ path: `${ROOT}/target/console/${name}.png` });
+  if (await page.evaluate(() => !window.axe)) await page.evaluate(axe.source);
+  const violations = await page.evaluate(async () => (await window.axe.run({ resultTypes: ["violations"], preload: false })).violations);
+  faults.push(...violations.map(({ id, nodes }) => `${name}: ${id}: ${nodes[0].html} ${nodes[0].failureSummary}`));
+  if (await page.evaluate(() => document.documentElement.scrollWidth > innerWidth)) faults.push(`${name} is wider than the window`);
+}
+
+async function inspectBothLayouts(name) {
+  await inspect(name);
+  await page.emulateMedia({ colorScheme: "dark" });
+  await page.setViewportSize({ width: 375, height: 860 });
+  await inspect(`${name}-narrow`);
+  await page.emulateMedia({ colorScheme: "light" });
+  await page.setViewportSize(DESKTOP);
+}
+
+const publish = (name) => UPDATE_DOCS && page.screenshot({ path: `${ROOT}/docs/pictures/console-${name}.png` });
+
+test("the ensemble page shows roles, versions, certificates and live plots", async () => {
+  await underLoad(clients, async () => {
+    await page.goto("/ui");
+    await see("3 of 3 voters");
+    await see(/^[1-9]/, region("Transactions per second").locator("strong"));
+    await see(/\d m?s/, region("Request latency").locator("strong"));
+    if (UPDATE_DOCS) await page.waitForTimeout(28_500);
+    await publish("ensemble");
+  });
+  await see("Leader", member(await withMode("leader")));
+  await see("Follower", member(home));
+  await see(hasJava ? "ZooKeeper 3.9.5" : /Oxkeeper \d/, member(servers[2]));
+  await see(/MiB|KiB/, member(servers[2]));
+  await see("90 days left", region("Certificates"));
+  await see("free of", region("Disk space"));
+  await inspectBothLayouts("ensemble");
+});
+
+test("a user without permission is told so, and gains access by logging in", async () => {
+  await follow("Sessions");
+  await see("ADMIN permission on /");
+  await open(CONFIG);
+  await see("No write permission");
+  await page.goto("/ui/tree/services/billing");
+  await see("You lack READ permission on /services/billing");
+  await inspect("denied");
+  await press("Log in");
+  await logIn("app", "wrong");
+  await see("Unknown user or wrong password");
+  await inspect("login");
+  await logIn("app");
+  await see("orders-db.internal:5432", region("Data"));
+});
+
+test("a node shows its data in three formats, with stat, ACL and quota", async () => {
+  await open(CONFIG);
+  await see("world:anyone", region("ACL"));
+  await see("16 of 50 (soft limit)", region("Quota"));
+  assert.deepEqual(JSON.parse(await page.locator("pre").textContent()), SETTINGS);
+  await inspectBothLayouts("tree");
+  await press("Switch between light and dark");
+  assert.equal(await page.evaluate(() => getComputedStyle(document.body).colorScheme), "dark");
+  await publish("tree");
+  await press("Switch between light and dark");
+  await press("Hex");
+  await see("7b 0a 20 20");
+  await follow("schema-version");
+  await see(/^42$/, region("Data"));
+  await page.goBack();
+  await title("config");
+});
+
+test("children come in pages, and changes appear by themselves", async () => {
+  await open("/jobs");
+  await press("Next");
+  await see("job-1100");
+  await press("Previous");
+  await see("job-1000");
+  await open("/jobs/job-1234");
+  await see("job-1234", region("Children"));
+  await open("/kafka");
+  await client.create("/kafka/controller");
+  await client.set("/kafka", "fresh");
+  await see("Child controller created", region("Live changes"));
+  await see("fresh", region("Data"));
+});
+
+test("the keyboard alone finds and opens a node", async () => {
+  await page.keyboard.type("/orders-db\n");
+  await see(/^2 matches$/);
+  await inspect("search");
+  await page.keyboard.type("//services\n");
+  await title("services");
+  for (const key of ["ArrowDown", "Enter"]) await page.keyboard.press(key);
+  await title("checkout");
+  await page.keyboard.press("Enter");
+  await title("config");
+});
+
+test("a search has loading and empty states", async () => {
+  const held = new Promise((resolve) => page.route("**/api/search*", resolve, { times: 1 }));
+  await search("no such text");
+  await page.getByLabel("Loading").waitFor();
+  await (await held).continue();
+  await see("No matches");
+  await inspect("empty");
+});
+
+test("rankings list the largest and the most watched nodes", async () => {
+  await follow("Top nodes");
+  await see("200 B", page.getByRole("row", { name: "routing-table" }));
+  await inspect("top");
+  await follow("Most watched");
+  await see(/^2$/, page.getByRole("row", { name: CONFIG }));
+});
+
+test("sessions show addresses from every member, ephemerals and watches", async () => {
+  await follow("Sessions");
+  for (const { session, address } of clients) await see(address, page.getByRole("row", { name: session }));
+  await inspectBothLayouts("sessions");
+  await page.getByLabel("Filter by ID").fill(client.address);
+  await see(/^1 session$/);
+  await open("/services/checkout/leader");
+  await follow(client.session);
+  await see("/services/checkout/leader", region("Ephemeral nodes"));
+  await see(CONFIG, region("Watches"));
+  await inspect("session");
+});
+
+test("an edit conflict loses neither text", async () => {
+  const json = (changes) => JSON.stringify({ ...SETTINGS, ...changes }, null, 2);
+  const [mine, theirs] = [{ timeoutMs: 4000 }, { giftCards: false }];
+  await open(CONFIG);
+  await press("Edit data");
+  await draft.fill(json(mine));
+  await press("Review changes");
+  await see("2500", page.locator("del"));
+  await see("4000", page.locator("ins"));
+  await client.set(CONFIG, json(theirs));
+  await press("Save");
+  await see("Another client changed this node");
+  await see('"giftCards": false', page.locator("ins"));
+  // Playwright declines each "Discard your changes?".
+  for (const key of ["Escape", "Escape"]) await page.keyboard.press(key);
+  assert.deepEqual([await draft.inputValue(), String(await client.get(CONFIG))], [json(mine), json(theirs)]);
+  await inspectBothLayouts("conflict");
+  await publish("conflict");
+  await draft.fill(json({ ...mine, ...theirs }));
+  await press("Review changes");
+  await press("Save");
+  await dialog.waitFor({ state: "detached" });
+  assert.equal(String(await client.get(CONFIG)), json({ ...mine, ...theirs }));
+});
+
+test("markup in names and data stays text, and such a node has a URL", async () => {
+  const [name, data] = ['<img src=x onerror="alert(1)"> %2F?#&+\\é', "</pre><script>alert(2)</script>"];
+  const expectText = async () => {
+    for (const text of [name, data]) await see(text, page.locator("main"));
+    assert.equal(await page.locator("main :is(img, script)").count(), 0);
+  };
+  await open("/scratch");
+  await press("New child");
+  await dialog.getByLabel("Name").fill(name);
+  await dialog.getByLabel("Data").fill(data);
+  await press("Create");
+  await title(name);
+  assert.equal(String(await client.get(`/scratch/${name}`)), data);
+  await page.reload();
+  await expectText();
+  await search("alert");
+  await see(/^1 match$/);
+  await expectText();
+  await follow(name);
+  await press("Delete");
+  await press("Delete", dialog);
+  await title("scratch");
+  await assert.rejects(client.get(`/scratch/${name}`), /-101/);
+});
+
+test("the page follows a failover, a lost quorum and the loss of its own server", async () => {
+  await follow("Ensemble");
+  const leader = await withMode("leader");
+  await leader.kill();
+  await see("Unreachable", member(leader));
+  await until(() => withMode("leader"));
+  await see("Leader", member(await withMode("leader")));
+  await see("2 of 3 voters");
+  await inspect("failover");
+  await servers.find((server) => server !== leader && server !== home).kill();
+  await see("sees no leader");
+  await follow("Tree");
+  await see("until it has joined a quorum");
+  await follow("Ensemble");
+  await home.kill();
+  await see("Lost the connection");
+  assert.equal(await region("Members").count(), 0);
+  await inspect("offline");
+  for (const server of servers) server.start();
+  await see("3 of 3 voters");
+});
+
+test("a draft survives the expiry of a required login", async () => {
+  const [server] = await start({ "admin.console.requireLogin": true, "admin.console.writable": true });
+  await page.goto(`${server.url}/ui/tree`);
+  await logIn("guest");
+  await press("Edit data");
+  await draft.fill("unsaved");
+  await server.kill();
+  server.start();
+  await logIn("guest");
+  await press("Review changes");
+  await press("Save");
+  await see("unsaved", region("Data"));
+  await press("Log out");
+  await see("Log in to Oxkeeper");
+});
