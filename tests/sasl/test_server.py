@@ -23,7 +23,7 @@ from fixtures import (
     start,
     ticket,
 )
-from harness import BINARY, TIMEOUT, Server, digest, ensemble, equal, wait
+from harness import BINARY, TIMEOUT, Server, digest, ensemble, equal, free_port, wait
 
 
 def test_broken_settings_stop_the_start(scope):
@@ -104,6 +104,11 @@ def test_no_secret_in_any_output(scope):
     server = Server(scope, "audit.enable=true", "log.level=trace", "slowRequestThresholdMs=1", "# hunter-comment")
     server.lines += [f"{key}=hunter-key" for key in secrets]
     server.lines.append(f"DigestAuthenticationProvider.superDigest={digest('root')}")
+    metrics_port = free_port()
+    server.lines += [
+        "metricsProvider.className=org.apache.zookeeper.metrics.prometheus.PrometheusMetricsProvider",
+        f"metricsProvider.httpHost=127.0.0.1\nmetricsProvider.httpPort={metrics_port}",
+    ]
     flags = "-Dpw=hunter-dan -Dzookeeper.ssl.trustStore.password=hunter-flag"
     launch(server, USERS + ' user_dan="${pw}"', flags=flags).ready()
     dan = Session(server).log_in(password("dan"))
@@ -121,6 +126,7 @@ def test_no_secret_in_any_output(scope):
     for name in re.findall(r"/commands/(\w+)", server.request("/commands").body.decode()):
         response = server.command(name, {"Authorization": "digest root:hunter-http"})
         outputs[f"/{name}"] = bytes(response.headers) + response.body
+    outputs["/metrics"] = server.request("/metrics", port=metrics_port).expect(200).body
     check = [BINARY, "check", *flags.split(), "-Djava.security.auth.login.config=jaas.conf", "zoo.cfg"]
     result = subprocess.run(check, cwd=server.dir, capture_output=True, timeout=TIMEOUT, check=False)
     outputs["check"] = result.stdout + result.stderr
