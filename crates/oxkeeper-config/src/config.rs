@@ -14,13 +14,15 @@ use crate::reader::Reader;
 use crate::report::{ConfigError, Warning};
 use crate::settings::admin::{AdminServer, Audit, Metrics, ServerLog, StallDetector};
 use crate::settings::client::{ClientEdge, Limits, Sessions};
-use crate::settings::ensemble::{EnsembleConfig, Membership};
+use crate::settings::ensemble::{EnsembleConfig, Membership, oracle_path};
 use crate::settings::security::Security;
 use crate::settings::storage::{Storage, Tree, warn_if_relative};
 use crate::sources::{Inputs, MainSource, ReadFile, Sources};
 
 pub(crate) const SLOW_REQUEST_MS_DEFAULT: i64 = 1000;
 const CANONICALIZE_PROPERTY: &str = "zookeeper.kerberos.canonicalizeHostNames";
+/// Not a name that a system property can set.
+const ORACLE_PROPERTY: &str = "oraclePath=";
 const SLOW_REQUEST_PROPERTY: &str = "zookeeper.slowRequestThresholdMs";
 
 /// Everything a server is told. Every value has passed its rules; units are in the names.
@@ -99,6 +101,11 @@ impl Config {
         Duration::from_millis(configured.unwrap_or(SLOW_REQUEST_MS_DEFAULT.unsigned_abs()))
     }
 
+    /// `oraclePath`, in an ensemble.
+    pub fn oracle_path(&self) -> Option<PathBuf> {
+        self.properties.get(ORACLE_PROPERTY).map(PathBuf::from)
+    }
+
     pub(crate) fn load_asked(
         inputs: &Inputs,
         variable: &Variable,
@@ -156,6 +163,9 @@ impl Config {
             properties.insert(SLOW_REQUEST_PROPERTY.into(), slow_ms.to_string());
         }
         crate::settings::console::read(r, &mut properties)?;
+        if let Some(path) = oracle_path(r, ensemble.as_ref())? {
+            properties.insert(ORACLE_PROPERTY.into(), path.display().to_string());
+        }
         Ok(Config {
             config_file,
             config_text,

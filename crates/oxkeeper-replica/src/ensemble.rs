@@ -3,7 +3,7 @@
 //! Owns the part that this server plays ([`RoleChange`]) and what follows from each change of it. Who leads, what is logged
 //! and what is committed is for `oxkeeper-zab` to say; requests between servers are in [`crate::forward`].
 
-use crate::forward::Forwarding;
+use crate::forward::{Forwarding, Relay};
 use crate::input::Now;
 use crate::options::Options;
 use crate::output::{CloseReason, Control, Mode, Outputs, PeerOutput};
@@ -36,6 +36,7 @@ pub(crate) struct Ensemble {
     looking_since: Millis,
     /// Requests of our clients that the leader has.
     pub(crate) forwarded: Forwarding,
+    pub(crate) relay: Relay,
     /// Sessions that were active here since the last answer to a PING, with their timeouts.
     touched: BTreeMap<SessionId, Millis>,
     /// Transactions that the leader has proposed, read where they came in, until consensus puts them in line.
@@ -59,6 +60,7 @@ impl Ensemble {
             role: RoleChange::Looking,
             looking_since: now,
             forwarded: Forwarding::default(),
+            relay: Relay::default(),
             touched: BTreeMap::new(),
             proposals: VecDeque::new(),
             replacement: None,
@@ -230,6 +232,9 @@ impl Replica {
         if let Txn::CreateSession { .. } = entry.txn {
             self.next_session.pass(entry.header.session);
         }
+        if self.peers().zab.is_observer_master() {
+            self.peers().relay.on_proposal(&entry);
+        }
         self.peers().proposals.push_back(entry);
         Ok(())
     }
@@ -261,6 +266,7 @@ impl Replica {
         match role {
             RoleChange::Looking => {
                 ensemble.looking_since = now.monotonic;
+                ensemble.relay = Relay::default();
                 ensemble.freezes.clear();
                 ensemble.proposals.clear();
                 if !self.transfer.is_paused() {

@@ -22,6 +22,7 @@ mod handshake;
 pub mod input;
 pub mod namespaces;
 pub mod options;
+mod oracle;
 pub mod output;
 pub mod pipeline;
 pub mod read;

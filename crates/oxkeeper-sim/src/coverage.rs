@@ -38,6 +38,7 @@ pub const FLOORS: &[Floor] = &[
     floor("reads_arrived", 450_000, "reads came to a server behind the word of a commit"),
     floor("syncs_checked", 60_000, "syncs were judged"),
     floor("learner_answers", 400_000, "learners' requests were answered in order"),
+    floor("requests_relayed", 10_000, "requests passed through an observer master"),
     floor("events_checked", 450_000, "watch events were judged"),
     floor("expired", 150, "clients lost their session"),
     floor("holds", 7000, "clients had their turn at a lock"),

@@ -201,9 +201,10 @@ impl Host {
         let random = &mut Random::new(options.seed ^ (index as u64 + 1) << 32, "clock");
         let pace = Pace::default();
         pace.sync_us.store(options.disk_sync_us, Relaxed);
-        // A leader's has to be installed within `initLimit`, as operators see to.
+        // Random values stay within `initLimit`: a ZooKeeper leader needs that, and the liveness bounds assume one attempt.
         let init_us = options.tick_ms * 1000 * u64::from(options.init_limit);
-        pace.snapshot_us.store(options.knobs.snapshot_us.min(init_us / 4), Relaxed);
+        let snapshot_us_max = if options.wide { init_us / 4 } else { u64::MAX };
+        pace.snapshot_us.store(options.knobs.snapshot_us.min(snapshot_us_max), Relaxed);
         let mut host = Host {
             id,
             disk: FaultDisk::new(),

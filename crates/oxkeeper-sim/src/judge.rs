@@ -68,6 +68,9 @@ impl World {
                 check.on_commit(h, running, committed, &zab, &quorums);
                 check.on_foreign_ack(running, link, zxid, &zab, &quorums, |id| foreigners.is_foreign(id));
             }
+            Seen::Asked { asked, is_closed: false, .. } if running.mode == Mode::Follower => {
+                check.on_relayed(h, &asked)
+            }
             Seen::Asked { asked, persists, is_closed } if !is_closed => check.on_request(h, &asked, &persists),
             Seen::Asked { .. } => {}
             Seen::Held(link) => check.on_request_held(h, link),

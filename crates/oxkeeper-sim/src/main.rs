@@ -52,6 +52,9 @@ struct Arguments {
     /// Add ZooKeeper peers and protocol violations to every run that allows them.
     #[arg(long, conflicts_with = "ours_alone")]
     with_others: bool,
+    /// Give every ensemble two observers that connect to followers.
+    #[arg(long)]
+    observer_masters: bool,
     /// Override the number of voters.
     #[arg(long)]
     voters: Option<usize>,
@@ -116,6 +119,9 @@ fn options(seed: u64, arguments: &Arguments) -> RunOptions {
         if voters == 1 {
             options.observers = 0;
         }
+    }
+    if arguments.observer_masters && options.voters > 1 {
+        (options.observers, options.observer_masters, options.others.members) = (2, true, false);
     }
     simpler(options.settled(), &arguments.simpler).unwrap_or_else(|text| {
         let known: Vec<&str> = SETTINGS.iter().map(|setting| setting.name).collect();

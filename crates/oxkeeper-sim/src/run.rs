@@ -141,7 +141,7 @@ impl World {
         }
         let last = self.check.model.last;
         for h in 0..self.hosts.len() {
-            if self.hosts[h].absent || self.is_shut_out(h) {
+            if self.hosts[h].absent {
                 continue;
             }
             let Some(at) = self.applied(h) else {
@@ -189,18 +189,8 @@ impl World {
     fn somebody_is_behind(&self) -> bool {
         let last = self.check.model.last;
         let is_behind = |r: &Running| self.check.last_txn(r.applied.0) != last;
-        let mut present = (0..self.hosts.len()).filter(|h| !self.hosts[*h].absent && !self.is_shut_out(*h));
+        let mut present = (0..self.hosts.len()).filter(|h| !self.hosts[*h].absent);
         present.any(|h| self.hosts[h].running.as_ref().is_none_or(is_behind))
-    }
-
-    /// Whether it has left the ensemble, and has promised a later epoch before to somebody who came to nothing. A leader does not step down for
-    /// who is no member, so only the next one lets it in.
-    fn is_shut_out(&self, h: usize) -> bool {
-        let mut running = self.hosts.iter().filter_map(|host| Some((&host.list, host.running.as_ref()?)));
-        let Some((list, leader)) = running.find(|(_, running)| running.mode == Mode::Leader) else { return false };
-        let host = &self.hosts[h];
-        let is_ahead = host.running.as_ref().is_some_and(|own| own.durable.accepted > leader.durable.current);
-        is_ahead && list.member(host.id).is_none()
     }
 
     /// A thread of the server may have the state just now.

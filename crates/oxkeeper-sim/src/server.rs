@@ -9,7 +9,7 @@ use crate::transcript::Who;
 use crate::wires::{ClientWire, Wire};
 use crate::world::{Crash, Event, World};
 use oxkeeper_machine::process::BEGINS_ANEW;
-use oxkeeper_server::run;
+use oxkeeper_server::startup;
 use oxkeeper_storage::fault_disk::Loss;
 use oxkeeper_zab::Members;
 use std::io::ErrorKind;
@@ -55,13 +55,14 @@ impl World {
         host.running = Some(running);
         let settings = host.settings.take().unwrap_or_else(|| settings::of_host(&self.options, host));
         host.settings = Some(settings.clone());
+        let extensions = settings::extensions(&self.options, host);
         if settings.replica.reconfig_enabled {
             host.conf.on_start(Members { active: host.list.clone(), proposed: host.proposed.clone() });
         }
         let (options, readable) = (self.options.clone(), self.trace.is_readable());
         machine::boot(h, move || {
             let watch = |replica, state: &_| Watched::new(replica, state, h, &options, readable);
-            *outcome.borrow_mut() = Some(run::start_watched(settings, disk, watch));
+            *outcome.borrow_mut() = Some(startup::start_watched_extended(settings, extensions, disk, watch));
         });
         self.take_orders();
     }

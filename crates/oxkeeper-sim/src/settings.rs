@@ -6,7 +6,7 @@ use crate::museum::Bug;
 use crate::swarm::RunOptions;
 use oxkeeper_config::{Config, Inputs, MainSource};
 use oxkeeper_server::peer::members_file::MembersFile;
-use oxkeeper_server::settings::Settings;
+use oxkeeper_server::settings::{Extensions, Settings};
 use oxkeeper_tree::TreeOptions;
 use oxkeeper_types::ensemble::{Ensemble, Member, MemberRules};
 use oxkeeper_types::node::OwnerRules;
@@ -32,6 +32,10 @@ fn text(options: &RunOptions, host: &Host) -> String {
         2 * tick,
         20_000.max(20 * tick),
     );
+    if options.observer_masters {
+        // Small, so that observers also synchronise from the log and from snapshots.
+        text.push_str("observerMasterPort=2191\nobserverMaster.sizeLimit=2000\n");
+    }
     if options.knobs.own_log_disk {
         text.push_str("dataLogDir=/log\n");
     }
@@ -55,12 +59,23 @@ fn list_for(options: &RunOptions, host: &Host) -> Ensemble {
     Ensemble::of_majority(host.list.members().values().cloned().chain([own]), Zxid::ZERO)
 }
 
-pub fn of_host(options: &RunOptions, host: &Host) -> Settings {
+fn config(options: &RunOptions, host: &Host) -> Config {
     let main = MainSource::File { path: "zoo.cfg".into(), text: text(options, host) };
     let config = Config::load(&Inputs { main, ..Inputs::default() }, &mut |path| {
         Ok(path.ends_with("myid").then(|| host.id.0.to_string()))
     });
-    let config = config.expect("the simulator's own configuration is sound");
+    config.expect("the simulator's own configuration is sound")
+}
+
+pub fn extensions(options: &RunOptions, host: &Host) -> Extensions {
+    if !options.observer_masters {
+        return Extensions::default();
+    }
+    Extensions::from_config(&config(options, host)).expect("it names no files")
+}
+
+pub fn of_host(options: &RunOptions, host: &Host) -> Settings {
+    let config = config(options, host);
     let mut settings =
         Settings::from_config(&config, options.seed ^ host.id.0 as u64).expect("it asks for nothing rare");
     settings.edge.threads = 1;

@@ -46,6 +46,11 @@ pub const SETTINGS: &[Setting] = &[
     setting("weights", |o| o.weighted.then(|| "voters have weights".to_string()), |o| o.weighted = false),
     setting("observers", |o| (o.observers > 0).then(|| format!("{} observers", o.observers)), |o| o.observers = 0),
     setting(
+        "observer-masters",
+        |o| o.observer_masters.then(|| "observers connect to followers".to_string()),
+        |o| o.observer_masters = false,
+    ),
+    setting(
         "voters",
         |o| (o.voters != 3).then(|| format!("{} voters", o.voters)),
         |o| {

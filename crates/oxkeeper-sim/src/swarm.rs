@@ -18,6 +18,8 @@ pub struct RunOptions {
     /// Voting servers; 1 is a standalone server.
     pub voters: usize,
     pub observers: usize,
+    /// Observers connect to followers.
+    pub observer_masters: bool,
     pub weighted: bool,
     pub clients: usize,
     /// Simulated milliseconds with faults, before everything is healed.
@@ -108,6 +110,7 @@ impl RunOptions {
             seed,
             voters,
             observers: if voters > 1 { *r.pick(&[0, 0, 0, 1, 1, 2]) } else { 0 },
+            observer_masters: Random::new(seed, "observer masters").chance(50),
             weighted: voters >= 5 && r.chance(30),
             clients: *r.pick(&[1, 3, 5, 5, 5, 8]),
             duration_ms: r.between(15_000, 45_000),
@@ -170,6 +173,8 @@ impl RunOptions {
     pub fn settled(mut self) -> RunOptions {
         let is_mixed = Others::of(&self).members;
         self.knobs.leader_serves |= is_mixed;
+        // The model of ZooKeeper has no observer master, and the built-in mutants target the leader's links.
+        self.observer_masters &= self.observers > 0 && !is_mixed && self.planted.is_none();
         // A leader of the reference is not to meet learners that take its first proposals for NEWLEADER: it may never commit what comes behind
         // them, as it looks at a proposal when an ACK of that one arrives, and no more.
         self.old_learners &= !is_mixed;
@@ -276,6 +281,7 @@ impl fmt::Display for RunOptions {
             self.commit_log_count
         )?;
         for (on, name) in [
+            (self.observer_masters, "observer masters"),
             (self.always_listens, "listens"),
             (self.clock_faults, "clocks"),
             (self.disk_faults, "disks"),

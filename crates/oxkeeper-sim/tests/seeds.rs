@@ -23,6 +23,27 @@ fn a_seed_is_a_run() {
     }
 }
 
+#[test]
+fn servers_that_need_longer_than_init_limit_for_a_snapshot_join() {
+    let fits =
+        |o: &RunOptions| o.voters == 3 && o.members == Members::Same && o.locks == oxkeeper_sim::workload::Locks::None;
+    let mut options = RunOptions {
+        observers: 1,
+        observer_masters: true,
+        clients: 1,
+        faults: 0,
+        duration_ms: 40_000,
+        tick_ms: 200,
+        init_limit: 5,
+        snap_count: 100_000,
+        counter_max: None,
+        others: Others::NONE,
+        ..(1..).map(RunOptions::plain).find(fits).unwrap()
+    };
+    (options.knobs.snapshot_us, options.knobs.force_snapshot_sync) = (1_500_000, true);
+    assert_eq!(run(&options, false).violation, None, "{options}");
+}
+
 /// Lists of members come by files, one server after the other: each is served though the oldest members are dead. Not so where the
 /// first list is kept.
 #[test]

@@ -18,6 +18,7 @@ use crate::misbehaved::Misbehaved;
 use crate::options::{Durable, ZabOptions};
 use crate::output::{LinkEnd, Output};
 use crate::quorum::Quorums;
+use crate::snapshot_limits::SnapshotLimits;
 use crate::wound::Wound;
 
 /// A leader that is back sooner is not given up.
@@ -36,6 +37,9 @@ pub(crate) struct Core {
     /// Of the present role.
     pub reign: Reign,
     pub wound: Wound,
+    pub snapshot_limits: SnapshotLimits,
+    /// When the oracle last answered, while it is needed.
+    pub oracle_answered: Option<Millis>,
     /// A leader asked for a cut of our history to where nothing of ours leads: only a snapshot can make it equal to a leader's.
     pub needs_snapshot: bool,
     /// Told to be committed by an established leader, or established ourselves, since the process began. Goes back only from the
@@ -64,6 +68,8 @@ impl Core {
             options,
             disk: Disk::default(),
             reign: Reign::default(),
+            snapshot_limits: SnapshotLimits::default(),
+            oracle_answered: None,
             needs_snapshot: false,
             committed: Zxid::ZERO,
             committed_txn: Zxid::ZERO,
@@ -81,6 +87,15 @@ impl Core {
     /// How long a server may take for a step of discovery or synchronisation.
     pub fn init_time(&self) -> Millis {
         Millis(self.options.tick.0 * i64::from(self.options.init_limit))
+    }
+    /// How long `learner` may take to store a snapshot.
+    pub fn snapshot_time(&self, learner: ServerId) -> Millis {
+        Millis(self.init_time().0.saturating_mul(self.snapshot_limits.factor(learner)))
+    }
+    /// The other voter, if this server is one of two and has an oracle.
+    pub fn oracle_partner(&self) -> Option<ServerId> {
+        let pair = self.quorums().oracle_pair().filter(|pair| pair.contains(&self.me()))?;
+        pair.iter().copied().find(|voter| *voter != self.me())
     }
     /// How long a server in broadcast may be silent.
     pub fn sync_time(&self) -> Millis {
@@ -244,7 +259,7 @@ fn members_of_text(text: &str) -> Option<Ensemble> {
 }
 
 /// Spreads numbers that differ little (the last steps of splitmix64).
-fn mixed(number: u64) -> u64 {
+pub(crate) fn mixed(number: u64) -> u64 {
     let mut z = number.wrapping_add(0x9e37_79b9_7f4a_7c15);
     z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
     z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);

@@ -26,6 +26,8 @@ pub(crate) struct History {
     /// `offered` at the end of the step before: what the replica may not have applied yet is not dropped.
     settled: Zxid,
     offered_max: usize,
+    /// An observer master keeps this much regardless of the other limits.
+    retained_bytes: usize,
 }
 
 impl History {
@@ -38,7 +40,11 @@ impl History {
         assert_eq!(last, last_logged, "the end of the log in memory and the last zxid logged");
         let bytes = recent.iter().map(|(_, txn)| txn.len()).sum();
         let entries = recent.into();
-        History { after, entries, bytes, offered: after, settled: after, offered_max }
+        History { after, entries, bytes, offered: after, settled: after, offered_max, retained_bytes: 0 }
+    }
+
+    pub fn retain(&mut self, bytes: usize) {
+        self.retained_bytes = bytes;
     }
 
     pub fn last_logged(&self) -> Zxid {
@@ -73,6 +79,9 @@ impl History {
     pub fn trim(&mut self) {
         let settled = std::mem::replace(&mut self.settled, self.offered);
         while (self.entries.len() > self.offered_max || self.bytes > BYTES_MAX) && self.entries[0].0 <= settled {
+            if self.bytes < self.retained_bytes {
+                break;
+            }
             self.after = self.entries[0].0;
             self.bytes -= self.entries[0].1.len();
             self.entries.pop_front();

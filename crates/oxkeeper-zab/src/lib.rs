@@ -47,6 +47,7 @@ pub mod options;
 pub mod output;
 pub mod quorum;
 pub mod report;
+mod snapshot_limits;
 mod sync_plan;
 #[cfg(test)]
 mod testing;

@@ -40,7 +40,7 @@ pub struct ZabReport {
     pub last_committed: Zxid,
     /// Members that vote, of all configurations in force.
     pub voters: BTreeSet<ServerId>,
-    /// Leading only: followers and observers, by link.
+    /// The learners of a leader or an observer master, by link.
     pub learners: Vec<LearnerReport>,
     /// Round of the election, and how long the last election took that ended.
     pub election_round: i64,

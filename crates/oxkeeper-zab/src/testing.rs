@@ -93,6 +93,11 @@ impl Bench {
         self.zab.step(Millis(self.now), input, &mut out);
         self.take(out)
     }
+    pub fn oracle(&mut self, is_granted: bool) -> Vec<String> {
+        let mut out = Vec::new();
+        self.zab.on_oracle(Millis(self.now), is_granted, &mut out);
+        self.take(out)
+    }
     pub fn packet(&mut self, link: u64, packet: Packet) -> Vec<String> {
         self.step(Input::Packet { link: LinkId(link), packet })
     }

@@ -2,6 +2,13 @@
 //!
 //! Owns which role an input belongs to, and the passage between roles. Must not know what happens inside of one.
 
+mod observers;
+mod oracle;
+#[cfg(test)]
+mod oracle_tests;
+mod persisted;
+#[cfg(test)]
+mod rejoin_tests;
 mod transfer;
 
 use std::collections::BTreeSet;
@@ -21,7 +28,7 @@ use crate::input::{Input, LinkId};
 use crate::invariant;
 use crate::leader::Leader;
 use crate::looking::{Early, Looking, introduced_as};
-use crate::misbehaved::Misbehaved;
+use crate::observer::Master;
 use crate::options::{Durable, ZabOptions};
 use crate::output::{LinkEnd, Members, Notice, Output, RoleChange};
 use crate::report::{Standing, ZabReport};
@@ -37,6 +44,8 @@ const VAIN_MAX: u32 = 2;
 pub struct Zab {
     core: Core,
     role: Role,
+    observer_masters: Option<observers::ObserverMasters>,
+    master: Option<Master>,
     /// How long the last election took.
     election_time: Option<Millis>,
     /// Leaders that were followed since this server has served, and did not get it that far.
@@ -62,7 +71,17 @@ impl Zab {
         let core = Core::new(options, durable);
         let members_told = core.member_versions();
         let failed_leaders = FailedLeaders::default();
-        Zab { core, role, election_time: None, vain: 0, failed_leaders, members_told, logged: Vec::new() }
+        Zab {
+            core,
+            role,
+            observer_masters: None,
+            master: None,
+            election_time: None,
+            vain: 0,
+            failed_leaders,
+            members_told,
+            logged: Vec::new(),
+        }
     }
 
     /// Begins to look for a leader. Once, before any step.
@@ -72,6 +91,9 @@ impl Zab {
     }
 
     pub fn step(&mut self, now: Millis, input: Input, out: &mut Vec<Output>) {
+        if let Some(master) = &mut self.master {
+            master.before_step(&mut self.core, now, &input, out);
+        }
         match input {
             Input::Tick => self.on_tick(now, out),
             Input::Notification { from, notification } => self.on_notification(now, from, notification, out),
@@ -86,7 +108,7 @@ impl Zab {
             Input::LeaderUnreachable { leader } => {
                 if let Role::Following(follower) = &self.role
                     && follower.link().is_none()
-                    && follower.leader() == leader
+                    && follower.source() == leader
                 {
                     self.end_role(now, LinkEnd::RoleOver, out);
                 }
@@ -131,6 +153,10 @@ impl Zab {
                 leader.confirm_leadership(&mut self.core, out);
             }
         }
+        self.run_master(now, out);
+        if !self.needs_oracle() {
+            self.forget_oracle();
+        }
         self.tell_members(out);
         self.core.disk.keep_time(now);
         self.core.history.trim();
@@ -149,6 +175,8 @@ impl Zab {
     /// When [`Input::Tick`] has something to do.
     pub fn next_deadline(&self) -> Millis {
         let role = self.role_deadline();
+        let others = [self.master.as_ref().and_then(Master::next_deadline), self.oracle_deadline()];
+        let role = others.into_iter().flatten().fold(role, Millis::min);
         self.core.disk_silent_at().map_or(role, |silent| silent.min(role))
     }
 
@@ -240,7 +268,7 @@ impl Zab {
             last_logged: core.history.last_logged(),
             last_committed: core.committed,
             voters: core.quorums().voters(),
-            learners,
+            learners: self.master.as_ref().map_or(learners, Master::report),
             election_round: core.election.round(),
             election_time: self.election_time,
             is_wounded: core.wound.is_open(),
@@ -305,6 +333,8 @@ impl Zab {
     }
 
     fn leave_role(&mut self, now: Millis, out: &mut Vec<Output>) {
+        self.leave_observer_masters(now, out);
+        self.forget_oracle();
         self.core.reign = Reign(self.core.reign.0 + 1);
         self.core.election.leave();
         let failed = &mut self.failed_leaders;
@@ -379,7 +409,8 @@ impl Zab {
             let close = |link| Output::CloseLink { link, why: LinkEnd::RoleOver };
             out.extend(early.into_keys().map(close));
             let observer = elected.state == PeerState::Observing;
-            self.role = Role::Following(Follower::begin(now, elected.leader, observer, out));
+            let source = self.choose_source(now, elected.leader, observer);
+            self.role = Role::Following(Follower::begin(now, elected.leader, source, observer, out));
         }
     }
 
@@ -407,7 +438,7 @@ impl Zab {
                 }
             }
             Role::Leading(leader) => {
-                let verdict = leader.on_tick(&self.core, now, out);
+                let verdict = leader.on_tick(&mut self.core, now, out);
                 self.settle(now, verdict, out);
             }
             Role::Following(follower) => {
@@ -454,6 +485,7 @@ impl Zab {
     fn on_learner_connected(&mut self, now: Millis, link: LinkId, out: &mut Vec<Output>) {
         match &mut self.role {
             Role::Leading(leader) => leader.on_connected(now, link),
+            Role::Following(_) if self.master.is_some() => {}
             Role::Looking(looking) if looking.early.len() < EARLY_LEARNERS_MAX => {
                 looking.early.insert(link, Early { since: now, hello: None });
             }
@@ -515,85 +547,6 @@ impl Zab {
                     self.look(now, out);
                 }
             }
-        }
-    }
-}
-
-/// The disk.
-impl Zab {
-    /// An answer of the disk, whatever it is: it is not silent any more.
-    fn on_disk_answer(&mut self, now: Millis, was_silent: bool, out: &mut Vec<Output>) {
-        if was_silent {
-            out.push(Output::Tell(Notice::DiskAnswers));
-            self.begin_election(now, out);
-        }
-    }
-
-    fn on_persisted(&mut self, now: Millis, persisted: Persisted, out: &mut Vec<Output>) {
-        let core = &mut self.core;
-        match persisted {
-            Persisted::Log { through } => {
-                let logged = &mut self.logged;
-                logged.clear();
-                core.disk.logged(through, core.reign, |zxid| logged.push(zxid));
-                match &mut self.role {
-                    Role::Looking(_) => {}
-                    Role::Leading(leader) => {
-                        let verdict = leader.on_logged(core, logged, out);
-                        self.settle(now, verdict, out);
-                    }
-                    Role::Following(follower) => follower.on_logged(logged, out),
-                }
-                return;
-            }
-            Persisted::AcceptedEpoch(epoch) => core.epochs.accepted_done(epoch),
-            Persisted::CurrentEpoch(epoch) => core.epochs.current_done(epoch),
-            Persisted::Healed => core.wound.closed(),
-            Persisted::Truncated { .. } | Persisted::CannotTruncate { .. } => unreachable!("handled in step"),
-        }
-        let asked_by = core.disk.mark_done(persisted);
-        match &mut self.role {
-            Role::Looking(_) => {}
-            Role::Leading(leader) => leader.on_epoch_durable(core, now, out),
-            Role::Following(follower) => follower.on_epoch_durable(core, now, asked_by, out),
-        }
-        // An election may have waited for the mark of a wound to go.
-        self.begin_election(now, out);
-    }
-
-    fn on_state_replaced(&mut self, now: Millis, last: Zxid, out: &mut Vec<Output>) {
-        let (asked_by, asked) = self.core.disk.replaced(last);
-        if asked != last {
-            self.core.history.truncate(last);
-        }
-        if asked_by != self.core.reign {
-            // The link broke meanwhile, and the election has waited for this.
-            self.begin_election(now, out);
-            return;
-        }
-        let Role::Following(follower) = &mut self.role else {
-            panic!("the state was replaced by one through {last}, which no role has asked for");
-        };
-        let result = if asked == last {
-            follower.on_state_replaced(&mut self.core, now, last, out)
-        } else {
-            // Our history is a beginning of what the leader takes it for: it has to look at it again.
-            Err(Misbehaved::TruncAway { wanted: asked, got: last }.into())
-        };
-        self.settle(now, result.into(), out);
-    }
-
-    /// Our history begins with a snapshot that holds what the leader wants cut off: of an epoch that was never accepted, as this
-    /// process or its leader ended in the middle of the synchronisation. To cut what can be cut would take back what we have
-    /// acknowledged before, so it stays until a leader's snapshot takes its place.
-    fn on_cannot_truncate(&mut self, now: Millis, last: Zxid, out: &mut Vec<Output>) {
-        let asked_by = self.core.disk.not_replaced();
-        self.core.history.reset(last);
-        self.core.needs_snapshot = true;
-        if asked_by == self.core.reign {
-            self.end_role(now, LinkEnd::CannotTruncate, out);
-        } else {
-            self.begin_election(now, out);
         }
     }
 }

@@ -14,6 +14,7 @@ mod file_check;
 mod file_tools;
 mod help;
 mod kept_nodes;
+mod observer_masters;
 mod pictures;
 mod processes;
 mod queues;

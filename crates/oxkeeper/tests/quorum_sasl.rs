@@ -8,9 +8,9 @@ use oxkeeper_types::{ServerId, Zxid};
 use std::io::{ErrorKind, Read, Write};
 use std::net::TcpStream;
 
-const STEPS: [&str; 3] =
+pub const STEPS: [&str; 3] =
     ["quorum.auth.enableSasl=true\n", "quorum.auth.learnerRequireSasl=true\n", "quorum.auth.serverRequireSasl=true\n"];
-const JAAS: &str = r#"
+pub const JAAS: &str = r#"
 QuorumServer { org.apache.zookeeper.server.auth.DigestLoginModule required user_zk="hunter2"; };
 QuorumLearner { org.apache.zookeeper.server.auth.DigestLoginModule required username="zk" password="hunter2"; };
 Wrong { org.apache.zookeeper.server.auth.DigestLoginModule required username="zk" password="hunter3"; };

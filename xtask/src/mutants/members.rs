@@ -20,12 +20,12 @@ pub const MUTANTS: &[Mutant] = &[
         edits: &[
             (
                 "zab/src/quorum/mod.rs",
-                "self.rules().all(|rule| rule.contains_where(&agrees))",
+                "self.rules().all(|rule| rule.contains_where(&agrees) || self.is_waived(rule, &agrees))",
                 "self.rules().any(|rule| rule.contains_where(&agrees))",
             ),
             (
                 "zab/src/quorum/mod.rs",
-                "self.rules().all(|rule| rule.contains(servers))",
+                "self.rules().all(|rule| rule.contains(servers) || self.is_waived(rule, |id| servers.contains(&id)))",
                 "self.rules().any(|rule| rule.contains(servers))",
             ),
         ],

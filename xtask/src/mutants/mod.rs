@@ -8,6 +8,7 @@
 mod clients;
 mod hunt;
 mod members;
+mod observers;
 mod replica;
 mod scratch;
 mod server;
@@ -40,6 +41,7 @@ fn all() -> impl Iterator<Item = &'static Mutant> {
     [zab::MUTANTS, members::MUTANTS, replica::MUTANTS, storage::MUTANTS, server::MUTANTS, clients::MUTANTS]
         .into_iter()
         .flatten()
+        .chain(observers::MUTANTS)
 }
 
 /// Mutants that the simulator does not find, and why. They are run only where they are named, or afresh.

@@ -55,7 +55,7 @@ pub const MUTANTS: &[Mutant] = &[
         name: "never-asks-for-a-snapshot",
         what: "a server whose history cannot be cut does not ask for a snapshot",
         like: "seeds 77526, 117892",
-        edits: &[("zab/src/zab.rs", "self.core.needs_snapshot = true;", "")],
+        edits: &[("zab/src/zab/persisted.rs", "self.core.needs_snapshot = true;", "")],
     },
     Mutant {
         name: "silent-disk-leads",

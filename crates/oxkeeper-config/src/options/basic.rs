@@ -10,9 +10,8 @@ pub(super) const ROWS: &[OptionDef] = &[
     z(
         "observerMasterPort",
         Kind::Int { unit: Unit::Port, min: MIN_INT, max: 65535, default: Some(0), unset: "" },
-        "Port on which a follower serves observers; 0 disables it.",
-    )
-    .not_yet(),
+        "Port on which followers serve observers; 0 disables it. Difference: An observer that reaches no follower uses the leader.",
+    ),
     z("clientPortListenBacklog", int(Unit::Count, -1, -1), "Accept backlog of the client ports; -1 uses the default."),
     z(
         "dataDir",

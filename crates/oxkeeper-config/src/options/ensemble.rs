@@ -94,8 +94,11 @@ pub(super) const ROWS: &[OptionDef] = &[
     g("commitProcessor.maxCommitBatchSize", int(Unit::Count, MIN_INT, 1), "Commits between reads.").jvm(),
     g("commitProcessor.shutdownTimeout", long(Unit::Ms, i64::MIN, 5000), "Shutdown timeout of the commit processor.")
         .jvm(),
-    g("observerMaster.sizeLimit", int(Unit::Bytes, 1, 33_554_432), "Transactions a follower keeps for its observers.")
-        .not_yet(),
+    g(
+        "observerMaster.sizeLimit",
+        int(Unit::Bytes, 1, 33_554_432),
+        "Commits that a follower keeps in memory for observers, at most 48 MiB.",
+    ),
     g("observer.reconnectDelayMs", long(Unit::Ms, 0, 0), "Delay before an observer reconnects."),
     g(
         "testingonly.initialZxid",
@@ -116,7 +119,7 @@ pub(super) const ROWS: &[OptionDef] = &[
     z("multiAddress.reachabilityCheckTimeoutMs", int(Unit::Ms, 1, 1000), "Timeout of the reachability check.")
         .jvm()
         .also(&["zookeeper.multiAddress.reachabilityCheckTimeoutMs"]),
-    z("oraclePath", path(), "Tie-breaker file for a two-server ensemble.").not_yet(),
+    z("oraclePath", path(), "File that lets one of two voters serve alone while it starts with 1."),
     g("messageTracker.Enabled", flag(false), "Keep the last packets of each learner.").not_yet(),
     g("messageTracker.BufferSize", int(Unit::Count, 1, 10), "Packets kept per learner.").not_yet(),
     d("leader.nodelay", flag(true), "TCP_NODELAY on the leader's connections."),

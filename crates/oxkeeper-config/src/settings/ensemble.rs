@@ -343,6 +343,7 @@ impl EnsembleConfig {
         )?;
         let sync_limit =
             ticks(settings.sync_limit, "syncLimit", "set it to the heartbeat timeout in ticks, such as 5")?;
+        check_observer_port(r, membership.members.member(my_id), settings.rest.observer_master_port)?;
         Ok(Some(EnsembleConfig {
             my_id,
             role: membership.role,
@@ -355,6 +356,36 @@ impl EnsembleConfig {
             ..settings.rest
         }))
     }
+}
+
+/// The port is bound only once this server follows, which is too late to fail the start.
+fn check_observer_port(r: &mut Reader, me: Option<&Member>, port: Option<u16>) -> Result<()> {
+    let row = r.row("observerMasterPort");
+    let (Some(me), Some(port), Some(found)) = (me, port, r.sources.find(row)) else { return Ok(()) };
+    let own = me.addresses.iter().flat_map(|address| [address.quorum_port, address.election_port]);
+    if own.chain(me.client.as_ref().map(HostPort::port)).any(|own| own == port) {
+        let text = format!("observerMasterPort={port} is already a port of server.{}; choose an unused one", me.id.0);
+        return Err(ConfigError::Conflict { at: found.at, text });
+    }
+    Ok(())
+}
+
+pub(crate) fn oracle_path(r: &mut Reader, ensemble: Option<&EnsembleConfig>) -> Result<Option<PathBuf>> {
+    let row = r.row("oraclePath");
+    let (Some(path), Some(found), Some(ensemble)) = (r.path(row.name), r.sources.find(row), ensemble) else {
+        return Ok(None);
+    };
+    if ensemble.members.hierarchy().is_some() {
+        // Counting differently from ZooKeeper peers could form two quorums.
+        let text =
+            "oraclePath cannot be combined with groups and weights, which ZooKeeper then ignores; remove one of them";
+        return Err(ConfigError::Conflict { at: found.at, text: text.into() });
+    }
+    if ensemble.members.voters().count() != 2 {
+        r.warn(&found, "oraclePath has no effect until the ensemble has exactly two voters".into());
+    }
+    super::storage::warn_if_relative(r, row.name, &path);
+    Ok(Some(path))
 }
 
 /// What is read before it is known whether there is an ensemble.

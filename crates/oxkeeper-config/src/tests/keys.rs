@@ -29,11 +29,12 @@ fn unknown_keys_are_warned_of_with_the_nearest_name() {
 
 #[test]
 fn keys_without_effect_yet_are_named_in_one_warning_and_java_ones_in_none() {
-    let mut inputs = inputs(&base("oraclePath=/o\nnio.numWorkerThreads=4\nsasl.client=false\njmx.log4j.disable=true"));
+    let mut inputs =
+        inputs(&base("pathStats.maxDepth=3\nnio.numWorkerThreads=4\nsasl.client=false\njmx.log4j.disable=true"));
     inputs.jvmflags = "-Dzookeeper.pathStats.enabled=true".to_string();
     assert_eq!(
         warnings(&Config::load(&inputs, &mut reading(&[])).unwrap()),
-        ["not supported yet and ignored: -Dzookeeper.pathStats.enabled, oraclePath"]
+        ["not supported yet and ignored: -Dzookeeper.pathStats.enabled, pathStats.maxDepth"]
     );
 }
 
@@ -56,8 +57,8 @@ const WITHOUT_EFFECT_YET: &str = "\
     connection_throttle_local_session_weight \
     localSessionsEnabled localSessionsUpgradingEnabled messageTracker.BufferSize \
     messageTracker.Enabled metricsProvider.httpsPort \
-    metricsProvider.prometheusMetricsSummaryRotateIntervalSeconds metricsProvider.ssl.* observerMaster.sizeLimit \
-    observerMasterPort oraclePath pathStats.delay pathStats.enabled pathStats.initialDelay pathStats.maxDepth \
+    metricsProvider.prometheusMetricsSummaryRotateIntervalSeconds metricsProvider.ssl.* \
+    pathStats.delay pathStats.enabled pathStats.initialDelay pathStats.maxDepth \
     pathStats.sampleRate pathStats.slotCapacity pathStats.slotDuration pathStats.topPathMax \
     request_throttler.shutdownTimeout";
 

@@ -16,6 +16,7 @@ mod keys;
 mod members;
 mod mistakes;
 mod one_server;
+mod oracle;
 mod reference_page;
 mod values;
 

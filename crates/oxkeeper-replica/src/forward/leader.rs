@@ -29,6 +29,9 @@ impl Replica {
         self.tracker.touch(session, now.monotonic);
         let op = match OpCode::from_number(op) {
             Some(OpCode::Sync) => return self.on_learner_sync(state, now, link, out),
+            Some(OpCode::Delete) if body == super::relay::MOVED => {
+                return self.propose_refusal(state, now, session, xid, ErrorCode::SessionMoved, out);
+            }
             Some(OpCode::CreateSession) => {
                 // The learner has clamped the timeout.
                 let timeout = body.first_chunk().map_or(0, |ms| i32::from_be_bytes(*ms));

@@ -100,7 +100,7 @@ impl Replica {
         }
         let link = ensemble.zab.leader_link().expect("a learner that serves has a leader");
         let request = Forwarded { session, xid, op: op.number(), body };
-        out.send_packet(link, Packet::Request { request, auth });
+        self.send_to_leader(link, Packet::Request { request, auth }, out);
     }
 
     /// A client without a session: this server gives out its id, the leader makes it known.
@@ -119,7 +119,7 @@ impl Replica {
         let timeout_ms = i32::try_from(timeout.0).expect("timeouts come from 32-bit numbers");
         let body = Bytes::copy_from_slice(&timeout_ms.to_be_bytes());
         let request = Forwarded { session, xid: Xid(0), op: OpCode::CreateSession.number(), body };
-        out.send_packet(link, Packet::Request { request, auth: Arc::new([]) });
+        self.send_to_leader(link, Packet::Request { request, auth: Arc::new([]) }, out);
     }
 
     /// A client with a session: the leader knows whether it lives.
@@ -139,7 +139,7 @@ impl Replica {
         ensemble.forwarded.revalidations.entry(session).or_default().push_back(resuming);
         let link = ensemble.zab.leader_link().expect("a learner that serves has a leader");
         let timeout_ms = i32::try_from(timeout.0).expect("timeouts come from 32-bit numbers");
-        out.send_packet(link, Packet::Revalidate(Revalidate::Ask { session, timeout_ms }));
+        self.send_to_leader(link, Packet::Revalidate(Revalidate::Ask { session, timeout_ms }), out);
     }
 
     pub(crate) fn on_revalidated(&mut self, now: Now, session: SessionId, valid: bool, out: &mut Outputs) {

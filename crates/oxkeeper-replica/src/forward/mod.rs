@@ -10,8 +10,10 @@
 
 mod leader;
 mod learner;
+mod relay;
 
 pub(crate) use learner::Forwarding;
+pub(crate) use relay::Relay;
 
 use crate::input::Now;
 use crate::output::Outputs;
@@ -32,6 +34,9 @@ impl Replica {
         let from_leader = self.peers().zab.leader_link() == Some(link);
         if from_leader && let Err(why) = self.read_proposal(&packet) {
             return self.cut(state, now, link, why, out);
+        }
+        if self.peers().zab.is_observer_master() && self.relay(state, now, link, &packet, out) {
+            return;
         }
         match packet {
             Packet::Ping { zxid, touched } => {

@@ -65,7 +65,7 @@ impl Replica {
         }
     }
 
-    pub(super) fn close_moved(&mut self, sessions: &[SessionId], out: &mut Outputs) {
+    pub(crate) fn close_moved(&mut self, sessions: &[SessionId], out: &mut Outputs) {
         for &session in sessions {
             let Some(conn) = self.tracker.get(session).and_then(|live| live.conn()) else { continue };
             self.sessions.remove(&conn);

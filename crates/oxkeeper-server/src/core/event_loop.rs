@@ -14,6 +14,7 @@ use crate::shared::connection::handle::Notice;
 use crate::shared::core_queue::{Core, CoreEvent, CoreQueue};
 use crate::shared::history::ReceivedSnapshot;
 use crate::shared::server_state::ServerState;
+use crate::util::clock::millis_between;
 use crate::util::lock::lock;
 use crate::util::rate_log::RateLog;
 use oxkeeper_machine::sync::Arc;
@@ -106,6 +107,9 @@ impl<R: StateMachine + 'static> CoreLoop<R> {
         let began = serving.clock.moment();
         let now = began.now;
         self.probe.begin_round(began);
+        if let Some(oracle) = self.peers.as_mut().and_then(|peers| peers.oracle.as_mut()) {
+            self.replica.consult_oracle(&state, now, &mut || oracle.is_granted(), &mut self.out);
+        }
         let mut submitted_bytes = 0;
         let mut is_last = false;
         for event in events.drain(..) {
@@ -173,7 +177,13 @@ impl<R: StateMachine + 'static> CoreLoop<R> {
         self.probe.input(&input, &self.links);
         let is_vote = matches!(input, Input::Peer(oxkeeper_zab::Input::Notification { .. }));
         let before = self.out.peers.len();
+        let relay_ms = self.share.metrics.quorum.relay_summary(&input);
+        let relay_ms = relay_ms.filter(|_| self.peers.as_ref().is_some_and(Peers::is_observer_master));
+        let timer = relay_ms.map(|summary| (summary, self.share.serving.clock.micros()));
         self.replica.step(state, now, input, &mut self.out);
+        if let Some((summary, began)) = timer {
+            summary.add(millis_between(began, self.share.serving.clock.micros()));
+        }
         if is_vote {
             self.probe.vote_processed(&self.out.peers[before..]);
         }

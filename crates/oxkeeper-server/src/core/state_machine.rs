@@ -9,6 +9,8 @@ use oxkeeper_types::{Millis, ServerId};
 pub trait StateMachine: Send {
     fn start(&mut self, state: &State, now: Now, out: &mut Outputs);
     fn step(&mut self, state: &State, now: Now, input: Input, out: &mut Outputs);
+    /// A wrapper must forward this if it is used with `oraclePath`.
+    fn consult_oracle(&mut self, _state: &State, _now: Now, _ask: &mut dyn FnMut() -> bool, _out: &mut Outputs) {}
     fn has_committed(&self) -> bool;
     fn apply_committed(&mut self, state: &mut State, watches: &mut WatchTable, now: Now, out: &mut Outputs);
     fn next_deadline(&self) -> Millis;
@@ -32,6 +34,9 @@ impl StateMachine for Replica {
     }
     fn step(&mut self, state: &State, now: Now, input: Input, out: &mut Outputs) {
         self.step(state, now, input, out);
+    }
+    fn consult_oracle(&mut self, state: &State, now: Now, ask: &mut dyn FnMut() -> bool, out: &mut Outputs) {
+        self.consult_oracle(state, now, ask, out);
     }
     fn has_committed(&self) -> bool {
         self.has_committed()

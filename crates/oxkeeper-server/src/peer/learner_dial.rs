@@ -23,12 +23,17 @@ const TRIES_MAX: u32 = 5;
 
 /// Begins the dial, in threads of its own.
 pub fn begin(shared: &Arc<PeerShared>, leader: ServerId, pause: Duration) {
+    begin_at(shared, leader, None, pause);
+}
+
+/// With `observer_port`, `leader` is a follower and is dialled on that port.
+pub(super) fn begin_at(shared: &Arc<PeerShared>, leader: ServerId, observer_port: Option<u16>, pause: Duration) {
     let number = {
         let mut dial = lock(&shared.dial);
         *dial += 1;
         *dial
     };
-    let dial = Dial { shared: shared.clone(), leader, number };
+    let dial = Dial { shared: shared.clone(), leader, observer_port, number };
     let unreachable = shared.clone();
     let spawned = thread::spawn(format!("dial-{}", leader.0), move || dial.run(pause));
     if let Err(error) = spawned {
@@ -46,6 +51,7 @@ pub fn give_up(shared: &PeerShared) {
 struct Dial {
     shared: Arc<PeerShared>,
     leader: ServerId,
+    observer_port: Option<u16>,
     number: u64,
 }
 
@@ -56,7 +62,8 @@ impl Dial {
 
     fn run(self, pause: Duration) {
         thread::sleep(pause);
-        let places = self.shared.directory.get().quorum_places(self.leader);
+        let mut places = self.shared.directory.get().quorum_places(self.leader);
+        places.iter_mut().for_each(|place| place.port = self.observer_port.unwrap_or(place.port));
         let (found, connected) = channel();
         // Of several addresses the first to answer counts, whatever becomes of the others: one may swallow what is sent there.
         for place in &places {
@@ -70,8 +77,10 @@ impl Dial {
         match connected.recv() {
             Ok((socket, address)) => self.connected(socket, address),
             Err(_) if self.is_wanted() => {
+                let (role, port) =
+                    self.observer_port.map_or(("leader", "quorum port"), |_| ("follower", "observerMasterPort"));
                 tracing::warn!(
-                    "cannot connect to leader {} at {}; restarting the election. If this repeats, check its quorum port and certificate",
+                    "cannot connect to {role} {} at {}; restarting the election. If this repeats, check its {port} and certificate",
                     self.leader.0,
                     list(&places)
                 );
@@ -101,7 +110,8 @@ impl Dial {
                 }
                 Err(error) => {
                     let left = end.saturating_duration_since(Instant::now());
-                    tracing::info!("no connection to the leader at {place}, try {} of {TRIES_MAX}: {error}", tries + 1);
+                    let role = if self.observer_port.is_some() { "observer master" } else { "leader" };
+                    tracing::info!("no connection to the {role} at {place}, try {} of {TRIES_MAX}: {error}", tries + 1);
                     if tries + 1 == TRIES_MAX || left <= options.leader_retry_delay {
                         return;
                     }

@@ -63,7 +63,7 @@ impl Learners {
         }
     }
 
-    fn serve(&self, socket: TcpStream, address: SocketAddr) {
+    pub(super) fn serve(&self, socket: TcpStream, address: SocketAddr) {
         let options = &self.shared.options;
         self.make_room();
         let tuned = socket.set_nonblocking(false).and_then(|()| socket.set_nodelay(options.leader_no_delay));

@@ -10,7 +10,7 @@ use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
 
 /// How many connections may wait to be accepted.
-const BACKLOG: i32 = 128;
+pub(super) const BACKLOG: i32 = 128;
 /// Between two tries to bind a port that is taken (EL018).
 pub const BIND_PAUSE: Duration = Duration::from_secs(1);
 
@@ -22,7 +22,7 @@ pub enum Port {
 }
 
 impl Port {
-    fn name(self) -> &'static str {
+    pub(super) fn name(self) -> &'static str {
         match self {
             Port::Election => "election",
             Port::Quorum => "quorum",

@@ -11,6 +11,7 @@
 //! | its reader thread and its writer thread | [`link_threads`] |
 //! | how what the peer sends comes in | [`intake`] |
 //! | learners that connect, while it is not known who leads | [`learner_listener`] |
+//! | the listeners of an observer master | `observer_port` |
 //! | the dial to the leader | [`learner_dial`] |
 //! | a leader's snapshot on its way to the disk | [`snapshot_receiver`] |
 //! | the log, read for a learner | [`history_reader`] |
@@ -37,7 +38,9 @@ pub mod link_threads;
 pub mod listeners;
 pub mod lost_txns;
 pub mod members_file;
+mod observer_port;
 pub mod options;
+pub mod oracle;
 pub mod outputs;
 pub mod poll_thread;
 pub(crate) mod restore_barrier;

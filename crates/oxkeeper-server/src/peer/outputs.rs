@@ -1,5 +1,6 @@
 //! Carries out what the replica asks of the other servers. Lives in the core thread.
 
+use super::oracle::OracleFile;
 use super::shared::{PeerShared, Stage};
 use super::{history_reader, learner_dial};
 use crate::observability::metrics::{SummaryView, bump};
@@ -32,6 +33,9 @@ pub struct Peers {
     looking: bool,
     /// A leader was followed before.
     dialled_before: bool,
+    /// The leader, while this server observes.
+    observed: Option<ServerId>,
+    pub(crate) oracle: Option<OracleFile>,
     /// Where clients find us, by the list of members.
     client: Option<HostPort>,
     dice: Rng,
@@ -77,6 +81,8 @@ impl Peers {
         }
         warn_of_overridden_membership(&shared);
         Peers {
+            observed: None,
+            oracle: shared.oracle_path.clone().map(OracleFile::new),
             shared,
             frames: BTreeMap::new(),
             questions: BTreeMap::new(),
@@ -193,10 +199,23 @@ impl Peers {
         let again = self.shared.directory.get().is_observer && std::mem::replace(&mut self.dialled_before, true);
         // A random part of it, so that not all observers dial at one moment (reference `Observer.waitForReconnectDelay`).
         let pause = if again { options.observer_reconnect_delay.mul_f64(self.dice.next_f64()) } else { Duration::ZERO };
-        learner_dial::begin(&self.shared, leader, pause);
+        let observer_port = self.shared.observer_port.filter(|_| self.observed.is_some_and(|id| id != leader));
+        if observer_port.is_some() {
+            tracing::info!("connecting to observer master {}", leader.0);
+        } else if self.shared.observer_port.is_some() && self.observed.is_some() {
+            tracing::warn!("no observer master is available; connecting to the leader");
+        }
+        self.shared.metrics.quorum.dialled.store(leader.0, Relaxed);
+        learner_dial::begin_at(&self.shared, leader, observer_port, pause);
+    }
+
+    pub(crate) fn is_observer_master(&self) -> bool {
+        self.shared.observer_port.is_some() && self.shared.is_serving_follower.load(Relaxed)
     }
 
     fn enter(&mut self, role: RoleChange) {
+        self.observed = if let RoleChange::Observing { leader, .. } = role { Some(leader) } else { None };
+        self.shared.is_serving_follower.store(matches!(role, RoleChange::Following { serving: true, .. }), Relaxed);
         self.shared.tell(|inbox| inbox.stage = Some(Stage::of(role)));
         let (took, metrics) = (self.looking_since.elapsed().as_millis(), &self.shared.metrics.peers);
         if std::mem::replace(&mut self.looking, role == RoleChange::Looking) && role != RoleChange::Looking {

@@ -4,9 +4,10 @@
 use super::election_mesh::Mesh;
 use super::learner_listener::Learners;
 use super::listeners::{BIND_PAUSE, Listeners, Port};
+use super::observer_port::{self, ObserverPort};
 use super::shared::{PeerShared, PollInbox};
 use crate::util::lock::lock;
-use oxkeeper_machine::net::Poll;
+use oxkeeper_machine::net::{Poll, TcpListener, TcpStream};
 use oxkeeper_machine::sync::Arc;
 use oxkeeper_machine::time::{Duration, Instant};
 use std::io::{self, ErrorKind};
@@ -30,6 +31,7 @@ pub struct PollThread {
     tokens: Vec<Option<(Port, SocketAddr)>>,
     mesh: Mesh,
     learners: Learners,
+    observer_port: ObserverPort,
     /// An accept has failed: no event comes for what still waits.
     accept_again: Option<Instant>,
     /// We have moved, and could not listen at all of our new addresses.
@@ -41,7 +43,9 @@ impl PollThread {
         let mesh = Mesh::new(shared.clone());
         let learners = Learners::new(shared.clone());
         let (tokens, accept_again, bind_again) = (Vec::new(), None, None);
-        let mut thread = PollThread { shared, poll, listeners, tokens, mesh, learners, accept_again, bind_again };
+        let observer_port = ObserverPort::default();
+        let mut thread =
+            PollThread { shared, poll, listeners, tokens, mesh, learners, observer_port, accept_again, bind_again };
         thread.watch_listeners()?;
         Ok(thread)
     }
@@ -84,6 +88,7 @@ impl PollThread {
             for event in &events {
                 match event.token {
                     WAKER => {}
+                    observer_port::TOKEN => self.accept_observers(),
                     token if token >= LISTENERS => self.accept_on(token - LISTENERS),
                     place => self.mesh.on_event(self.poll.registry(), place),
                 }
@@ -96,19 +101,21 @@ impl PollThread {
                 self.accept_again = None;
                 let places: Vec<_> = self.listeners.iter().map(|(place, _)| *place).collect();
                 places.into_iter().for_each(|place| self.accept(place));
+                self.accept_observers();
             }
             if self.bind_again.is_some_and(|at| at <= now) {
                 self.rebind();
             }
             self.mesh.on_time(self.poll.registry(), now);
             self.learners.on_time(now);
+            self.observer_port.update(&self.shared, &self.poll, now);
             self.mesh.report();
         }
     }
 
     fn patience(&self) -> Duration {
         let times = [self.mesh.next_time(), self.learners.next_time(), self.accept_again, self.bind_again];
-        let next = times.into_iter().flatten().min();
+        let next = times.into_iter().flatten().chain(self.observer_port.retry_at).min();
         next.map_or(PATIENCE_MAX, |at| at.saturating_duration_since(Instant::now())).min(PATIENCE_MAX)
     }
 
@@ -142,27 +149,44 @@ impl PollThread {
 
     fn accept(&mut self, place: (Port, SocketAddr)) {
         let (port, _) = place;
-        loop {
-            let Some(listener) = self.listeners.get(&place) else { return };
-            match listener.accept() {
-                Ok((socket, address)) => {
-                    let address = SocketAddr::new(address.ip().to_canonical(), address.port());
-                    let socket = self.shared.options.protect_accepted(socket, &self.shared.directory);
-                    match port {
-                        Port::Election => self.mesh.accepted(self.poll.registry(), socket, address),
-                        Port::Quorum => self.learners.accepted(socket, address),
-                    }
-                }
-                Err(error) if error.kind() == ErrorKind::WouldBlock => return,
-                // A peer that was gone before we looked.
-                Err(error) if matches!(error.kind(), ErrorKind::ConnectionAborted | ErrorKind::Interrupted) => {}
-                Err(error) => {
-                    tracing::warn!(
-                        "cannot accept on the {port:?} port: {error}; check the limit of open files (ulimit -n)"
-                    );
-                    self.accept_again = Some(Instant::now() + ACCEPT_PAUSE);
-                    return;
-                }
+        let Some(listener) = self.listeners.get(&place) else { return };
+        while let Some((socket, address)) = accept_one(&self.shared, listener, port.name(), &mut self.accept_again) {
+            match port {
+                Port::Election => self.mesh.accepted(self.poll.registry(), socket, address),
+                Port::Quorum => self.learners.accepted(socket, address),
+            }
+        }
+    }
+
+    fn accept_observers(&mut self) {
+        for listener in self.observer_port.listeners() {
+            while let Some((socket, address)) = accept_one(&self.shared, listener, "observer", &mut self.accept_again) {
+                self.learners.serve(socket, address);
+            }
+        }
+    }
+}
+
+/// The next waiting connection, under TLS if that is configured. A failure sets `retry_at`.
+fn accept_one(
+    shared: &PeerShared,
+    listener: &TcpListener,
+    port: &str,
+    retry_at: &mut Option<Instant>,
+) -> Option<(TcpStream, SocketAddr)> {
+    loop {
+        match listener.accept() {
+            Ok((socket, address)) => {
+                let address = SocketAddr::new(address.ip().to_canonical(), address.port());
+                return Some((shared.options.protect_accepted(socket, &shared.directory), address));
+            }
+            Err(error) if error.kind() == ErrorKind::WouldBlock => return None,
+            // A peer that was gone before we looked.
+            Err(error) if matches!(error.kind(), ErrorKind::ConnectionAborted | ErrorKind::Interrupted) => {}
+            Err(error) => {
+                tracing::warn!("cannot accept on the {port} port: {error}; check the limit of open files (ulimit -n)");
+                *retry_at = Some(Instant::now() + ACCEPT_PAUSE);
+                return None;
             }
         }
     }

@@ -28,6 +28,11 @@ pub struct PeerShared {
     /// Open connections of the quorum port.
     pub links: Mutex<HashMap<LinkId, Arc<PeerLink>, foldhash::fast::FixedState>>,
     links_made: AtomicU64,
+    /// `observerMasterPort`
+    pub(crate) observer_port: Option<u16>,
+    pub(crate) is_serving_follower: AtomicBool,
+    /// `oraclePath`
+    pub(crate) oracle_path: Option<std::path::PathBuf>,
     /// For the thread that owns the election connections: frames to send, the newest for each member.
     pub inbox: Mutex<PollInbox>,
     pub waker: Waker,
@@ -69,6 +74,9 @@ impl PeerShared {
             metrics,
             links: Mutex::default(),
             links_made: AtomicU64::new(0),
+            observer_port: None,
+            is_serving_follower: AtomicBool::new(false),
+            oracle_path: None,
             inbox: Mutex::default(),
             waker,
             dial: Mutex::new(0),

@@ -1,6 +1,7 @@
 //! Settings that [`Settings`] cannot hold, because programs construct it field by field.
 
 use super::Settings;
+use super::topology::Topology;
 use crate::client::sasl::ClientSasl;
 use crate::peer::auth::PeerAuth;
 use oxkeeper_config::Config;
@@ -9,13 +10,18 @@ use std::io;
 /// The further settings of [`crate::startup::start_extended`]. By default, each of their features is off.
 #[derive(Clone, Debug, Default)]
 pub struct Extensions {
+    pub(crate) topology: Topology,
     pub(crate) peer_auth: PeerAuth,
     pub(crate) client_sasl: Option<ClientSasl>,
 }
 
 impl Extensions {
     pub fn from_config(config: &Config) -> io::Result<Extensions> {
-        Ok(Extensions { peer_auth: PeerAuth::from_config(config)?, client_sasl: ClientSasl::from_config(config)? })
+        Ok(Extensions {
+            topology: Topology::from_config(config),
+            peer_auth: PeerAuth::from_config(config)?,
+            client_sasl: ClientSasl::from_config(config)?,
+        })
     }
 }
 

@@ -313,6 +313,7 @@ mod extensions;
 mod http;
 mod sasl;
 mod tls;
+mod topology;
 
 #[cfg(test)]
 mod tests;

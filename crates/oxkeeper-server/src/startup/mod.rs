@@ -92,7 +92,17 @@ pub fn start_watched<R: StateMachine + 'static>(
     disk: Arc<dyn Disk>,
     watch: impl FnOnce(Replica, &State) -> R,
 ) -> Result<Running, StartError> {
-    start_components(settings, Extensions::default(), disk, watch, None, None)
+    start_watched_extended(settings, Extensions::default(), disk, watch)
+}
+
+/// Like [`start_watched`], with the features in `extensions`.
+pub fn start_watched_extended<R: StateMachine + 'static>(
+    settings: Settings,
+    extensions: Extensions,
+    disk: Arc<dyn Disk>,
+    watch: impl FnOnce(Replica, &State) -> R,
+) -> Result<Running, StartError> {
+    start_components(settings, extensions, disk, watch, None, None)
 }
 
 fn start_components<R: StateMachine + 'static>(
@@ -112,12 +122,13 @@ fn start_components<R: StateMachine + 'static>(
     let (Loaded { state, persister, replayed, snapshot_wanted, durable, hole, took }, data_state, replay_time) =
         recovery::load_and_classify(disk.clone(), &files)?;
     let now = clock.now();
-    let replica = match (&ensemble, durable) {
+    let mut replica = match (&ensemble, durable) {
         (Some(ensemble), Some(durable)) => {
             Replica::of_ensemble(options.clone(), ensemble.zab.clone(), durable, &state, replayed, snapshot_wanted, now)
         }
         _ => Replica::new(options.clone(), &state, replayed, snapshot_wanted, now),
     };
+    extensions.topology.configure_replica(&mut replica);
     let replica = watch(replica, &state);
     let ensemble = ensemble.as_ref();
     let role = if ensemble.is_some() { Mode::Looking } else { Mode::Standalone };

@@ -110,6 +110,7 @@ impl PeerPorts {
         let waker = Waker::new(poll.registry(), poll_thread::WAKER)?;
         let mut shared = PeerShared::new(options, core, metrics, storage, waker);
         shared.auth = extensions.peer_auth.clone();
+        extensions.topology.configure_peers(&mut shared);
         let shared = Arc::new(shared);
         let thread = PollThread::new(shared.clone(), poll, listeners)?;
         Ok(PeerPorts { shared, thread })

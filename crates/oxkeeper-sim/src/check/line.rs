@@ -8,18 +8,21 @@
 
 use super::Checks;
 use oxkeeper_proto::quorum::{Forwarded, Packet};
-use oxkeeper_proto::txn::TxnEntry;
+use oxkeeper_proto::txn::{Txn, TxnEntry};
 use oxkeeper_replica::Input;
 use oxkeeper_replica::transfer::is_transfer_packet;
 use oxkeeper_types::persist::Persist;
 use oxkeeper_types::{OpCode, SessionId, Xid, Zxid};
 use oxkeeper_zab::LinkId;
+use std::collections::VecDeque;
 
 /// A request that a leader has taken from a learner and not answered yet.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Awaited {
     Sync,
     Commit(Zxid),
+    /// A write that an observer master has passed on, so its zxid is not known.
+    Relayed(SessionId, Xid),
 }
 
 /// What is remembered of a REQUEST while the leader takes it.
@@ -49,6 +52,16 @@ impl Asked {
     }
 }
 
+/// The relayed request in `line` that `packet` responds to.
+fn relayed(line: &VecDeque<Awaited>, packet: &Packet) -> Option<Awaited> {
+    let (Packet::Inform { txn, .. } | Packet::InformAndActivate { txn, .. }) = packet else { return None };
+    line.iter().find(|awaited| matches!(awaited, Awaited::Relayed(..)))?;
+    let entry = TxnEntry::read(txn).ok()?;
+    // An expiry has the same xid as the creation of its session.
+    let is_expiry = entry.header.cxid == 0 && matches!(entry.txn, Txn::CloseSession { .. });
+    (!is_expiry).then_some(Awaited::Relayed(entry.header.session, Xid(entry.header.cxid)))
+}
+
 impl Checks {
     /// A server has taken a learner's request; nothing of what comes of it has left.
     pub fn on_request(&mut self, h: usize, asked: &Asked, persists: &[Persist]) {
@@ -75,6 +88,13 @@ impl Checks {
         }
     }
 
+    /// An observer master has taken an observer's request.
+    pub fn on_relayed(&mut self, h: usize, asked: &Asked) {
+        self.counts.requests_relayed += 1;
+        let awaited = if asked.is_sync { Awaited::Sync } else { Awaited::Relayed(asked.session, asked.xid) };
+        self.lines.entry((h, asked.link)).or_default().push_back(awaited);
+    }
+
     /// A packet leaves over this connection.
     pub fn on_answer_to_learner(&mut self, h: usize, link: LinkId, packet: &Packet) {
         let answer = match packet {
@@ -89,6 +109,7 @@ impl Checks {
             return;
         }
         let line = self.lines.entry((h, link)).or_default();
+        let answer = relayed(line, packet).unwrap_or(answer);
         if line.front() == Some(&answer) {
             line.pop_front();
             self.counts.learner_answers += 1;

@@ -130,6 +130,8 @@ pub struct Counts {
     pub events_checked: u64,
     /// COMMITs, INFORMs and SYNCs that answered a learner's request.
     pub learner_answers: u64,
+    /// Requests that an observer master passed to the leader.
+    pub requests_relayed: u64,
     pub leaders: u64,
     pub expired: u64,
     /// Sessions that a server has ended of its own accord, each judged by its clock.

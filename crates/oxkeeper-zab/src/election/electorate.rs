@@ -48,7 +48,9 @@ impl Electorate {
     }
     /// Other lists.
     pub(super) fn reconfigure(&mut self, active: Ensemble, last_seen: Option<Ensemble>) {
+        let previous = self.quorums.clone();
         *self = Electorate::of(self.me, active, last_seen, self.outdated_before);
+        self.quorums_mut().inherit_oracle(&previous);
     }
     fn of(me: ServerId, active: Ensemble, last_seen: Option<Ensemble>, outdated_before: Zxid) -> Electorate {
         let text = active.to_string();
@@ -71,6 +73,9 @@ impl Electorate {
     }
     pub(super) fn quorums(&self) -> &Arc<Quorums> {
         &self.quorums
+    }
+    pub(super) fn quorums_mut(&mut self) -> &mut Quorums {
+        Arc::make_mut(&mut self.quorums)
     }
 
     /// Whether `server` may vote and be voted for (reference `validVoter`).

@@ -50,7 +50,9 @@ fn established(electorate: &Electorate, round: i64, tally: &Tally, ballot: &Ball
     let is_established = if leader == electorate.me() {
         ballot.round == round && supporters.elects()
     } else {
-        tally.says_it_leads(leader) && supporters.has_quorum_of_a_list()
+        // With an oracle, one of two voters may be leading without a follower.
+        let may_be_alone = electorate.quorums().oracle_pair().is_some() && supporters.contains(leader);
+        tally.says_it_leads(leader) && (supporters.has_quorum_of_a_list() || may_be_alone)
     };
     is_established.then_some(supporters)
 }

@@ -344,6 +344,10 @@ impl Election {
     pub fn quorums(&self) -> &Arc<Quorums> {
         self.electorate.quorums()
     }
+
+    pub(crate) fn quorums_mut(&mut self) -> &mut Quorums {
+        self.electorate.quorums_mut()
+    }
 }
 
 /// While looking.
@@ -450,7 +454,7 @@ impl Election {
     }
 
     /// Begins, ends or cuts short the wait for something better.
-    fn weigh(&mut self, now: Millis) {
+    pub(crate) fn weigh(&mut self, now: Millis) {
         let Phase::Looking(looking) = &mut self.phase else { return };
         let ballot = Ballot::looking(looking.proposal, self.round);
         if !looking.in_round.supporters(&ballot, self.electorate.quorums()).elects() {

@@ -32,6 +32,8 @@ use sync::{Sync, Synced};
 #[derive(Clone, Debug)]
 pub(crate) struct Follower {
     leader: ServerId,
+    /// The server at the other end of the link: the leader or an observer master.
+    source: ServerId,
     observer: bool,
     /// When the leader was heard from last, or the dial began.
     heard: Millis,
@@ -67,9 +69,10 @@ enum Phase {
 }
 
 impl Follower {
-    pub fn begin(now: Millis, leader: ServerId, observer: bool, out: &mut Vec<Output>) -> Follower {
+    pub fn begin(now: Millis, leader: ServerId, source: ServerId, observer: bool, out: &mut Vec<Output>) -> Follower {
         let follower = Follower {
             leader,
+            source,
             observer,
             heard: now,
             doubt: Doubt::default(),
@@ -78,7 +81,7 @@ impl Follower {
             phase: Phase::Dialling,
         };
         out.push(Output::Role(follower.role_change(false)));
-        out.push(Output::DialLeader { leader });
+        out.push(Output::DialLeader { leader: source });
         follower
     }
 
@@ -93,6 +96,9 @@ impl Follower {
 
     pub fn leader(&self) -> ServerId {
         self.leader
+    }
+    pub fn source(&self) -> ServerId {
+        self.source
     }
     /// With the leader's own state, of a snapshot, goes the zxid that it shows before the first proposal of its epoch. Whoever has
     /// come there by transactions shows the last of them (OB016, reference `Learner.syncWithLeader`).

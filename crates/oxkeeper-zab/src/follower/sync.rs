@@ -102,10 +102,11 @@ impl Sync {
         self.epoch
     }
 
-    /// How long the leader may be silent; `None`: the edge watches the stream of a snapshot.
+    /// How long the leader may be silent; `None` while the I/O layer watches the stream of a snapshot, and while the leader waits for
+    /// this server to store it.
     pub fn patience(&self, core: &Core) -> Option<Millis> {
         match &self.step {
-            Step::Replacing(Replacing { source: Source::Stream, .. }) => None,
+            Step::Replacing(Replacing { source: Source::Stream | Source::Snapshot, .. }) => None,
             Step::Receiving(Receiving { acceptance: Acceptance::Acked, .. }) => Some(core.sync_time()),
             _ => Some(core.init_time()),
         }

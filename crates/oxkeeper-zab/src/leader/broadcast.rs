@@ -105,6 +105,9 @@ impl Leader {
         out: &mut Vec<Output>,
     ) -> Result<Verdict, Misbehaved> {
         let learner = self.learners.get_mut(&link).expect("an ACK comes from a learner");
+        if zxid.counter() == 0 {
+            core.snapshot_limits.reset(learner.id);
+        }
         // With counter 0: of UPTODATE. From an observer: of no consequence (QP084).
         if zxid.counter() == 0 || learner.observer {
             return Ok(Verdict::Stay);
@@ -122,7 +125,7 @@ impl Leader {
 
     /// Commits what a quorum has on disk by now. To be asked whenever something more counts: an acknowledgement, our own disk,
     /// a learner whose acknowledgements count from now on.
-    pub(super) fn commit_acked(&mut self, core: &mut Core, out: &mut Vec<Output>) -> Verdict {
+    pub fn commit_acked(&mut self, core: &mut Core, out: &mut Vec<Output>) -> Verdict {
         loop {
             let Some(through) = self.acked_by_quorum(core) else {
                 // A proposal sent after a request of confirmation may have been acknowledged.

@@ -33,6 +33,7 @@ impl Discovery {
         let of_list = core.election.proposed().unwrap_or(core.election.ensemble()).version().epoch();
         let of_list = Some(of_list).filter(|epoch| core.epochs.may_be_offered(Epoch(epoch.0 + 1))).unwrap_or_default();
         let next = Epoch(core.epochs.accepted().max(core.promised_elsewhere).max(of_list).0 + 1);
+        let next = core.quorums().waiver().map_or(next, |waiver| waiver.epoch(next));
         Discovery { since: now, step: Step::Gather { next, heard } }
     }
 

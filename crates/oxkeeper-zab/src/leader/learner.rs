@@ -79,6 +79,9 @@ impl Learner {
     pub fn has_acknowledged(&self, zxid: Zxid) -> bool {
         matches!(&self.state, State::Broadcast(progress) if self.acked >= zxid || progress.oldest.is_none())
     }
+    pub fn awaits_snapshot(&self) -> bool {
+        matches!(self.state, State::Syncing(Sending::Snapshot | Sending::SnapshotSent))
+    }
     /// What it has acknowledged, as far as it counts for a commit.
     pub fn acked_as_voter(&self) -> Option<Zxid> {
         (!self.observer && self.is_synced()).then_some(self.acked)

@@ -5,14 +5,20 @@
 
 use oxkeeper_types::{Millis, ServerId};
 
+use super::learner::Learner;
 use super::{Leader, Phase, counts};
 use crate::core::{Core, Verdict};
 use crate::input::LinkId;
 use crate::output::{LinkEnd, Output};
 
+fn init_time(core: &Core, learner: &Learner) -> Millis {
+    if learner.awaits_snapshot() { core.snapshot_time(learner.id) } else { core.init_time() }
+}
+
 impl Leader {
-    pub fn on_tick(&mut self, core: &Core, now: Millis, out: &mut Vec<Output>) -> Verdict {
+    pub fn on_tick(&mut self, core: &mut Core, now: Millis, out: &mut Vec<Output>) -> Verdict {
         if self.phase_ends(core).is_some_and(|end| now >= end) {
+            self.learners.values().filter(|l| l.awaits_snapshot()).for_each(|l| core.snapshot_limits.double(l.id));
             return Verdict::Over(LinkEnd::Silent);
         }
         if now < self.next_check {
@@ -25,9 +31,13 @@ impl Leader {
         self.is_half_tick = !self.is_half_tick;
         let (init, sync) = (core.init_time(), core.sync_time());
         let guests = self.guests.iter().filter(|(_, since)| now >= **since + init).map(|(link, _)| *link);
-        let learners = self.learners.iter().filter(|(_, l)| l.is_late(now, init, sync)).map(|(link, _)| *link);
+        let learners =
+            self.learners.iter().filter(|(_, l)| l.is_late(now, init_time(core, l), sync)).map(|(link, _)| *link);
         let late: Vec<LinkId> = guests.chain(learners).collect();
         for link in &late {
+            if let Some(learner) = self.learners.get(link).filter(|learner| learner.awaits_snapshot()) {
+                core.snapshot_limits.double(learner.id);
+            }
             self.close(*link, LinkEnd::Silent, out);
         }
         if !late.is_empty() || !self.is_half_tick {
@@ -53,7 +63,10 @@ impl Leader {
     fn phase_ends(&self, core: &Core) -> Option<Millis> {
         match &self.phase {
             Phase::Discovery(discovery) => Some(discovery.since + core.init_time()),
-            Phase::Sync(establishing) => Some(establishing.since + core.init_time()),
+            Phase::Sync(establishing) => {
+                let voters = self.learners.values().filter(|l| counts(core, l.id, l.observer));
+                Some(establishing.since + voters.map(|l| core.snapshot_time(l.id)).max().unwrap_or(core.init_time()))
+            }
             Phase::Broadcast(_) => None,
         }
     }
@@ -66,11 +79,25 @@ impl Leader {
     /// else. Waiting for `initLimit` when there is no quorum to come would leave the ensemble without service meanwhile, since
     /// those that look cannot elect anybody without us, nor us, as we are not looking.
     pub(super) fn has_quorum(&self, core: &Core) -> bool {
+        if self.awaits_oracle(core) {
+            return true;
+        }
         if self.is_established() {
             core.quorums().contains_where(|server| self.has_joined(core, server))
         } else {
             core.election.is_still_elected(|server| self.has_joined(core, server))
         }
+    }
+
+    /// The other of two voters has just been lost, and the oracle decides next.
+    fn awaits_oracle(&self, core: &Core) -> bool {
+        let is_alone = core.oracle_partner().is_some_and(|partner| !self.has_follower(partner));
+        is_alone && self.is_established() && core.oracle_answered.is_none()
+    }
+
+    /// Whether the acknowledgements of `server` count.
+    pub fn has_follower(&self, server: ServerId) -> bool {
+        self.learners.values().any(|learner| learner.id == server && learner.acked_as_voter().is_some())
     }
 
     fn has_joined(&self, core: &Core, server: ServerId) -> bool {

@@ -204,7 +204,10 @@ impl Leader {
         let id = self.check_introduction(core, accepted, info)?;
         let is_listed = |list: &Ensemble| list.member(id).is_some();
         let is_member = is_listed(core.election.ensemble()) || core.election.proposed().is_some_and(is_listed);
-        if is_member {
+        // A removed server must be able to synchronise before a reconfiguration can add it again.
+        let may_join = core.options.reconfig_enabled && id.0 >= 0 && accepted <= core.epochs.believable_max();
+        let epoch_counts = is_member || may_join;
+        if epoch_counts {
             let at_most = core.epochs.believable_max();
             if accepted > at_most {
                 return Err(Misbehaved::EpochFar { at_most, got: accepted });
@@ -214,7 +217,7 @@ impl Leader {
         if matches!(&self.phase, Phase::Discovery(discovery) if discovery.has_no_epoch()) {
             return Err(Misbehaved::EpochsUsedUp { accepted: core.epochs.accepted() });
         }
-        if self.epoch().is_some_and(|epoch| accepted > epoch) && is_member {
+        if self.epoch().is_some_and(|epoch| accepted > epoch) && epoch_counts {
             // It has promised a later epoch to a leader that came to nothing, so it may never follow this one. A member that
             // is locked out costs more than an election. The reference leaves it out.
             return Ok(Verdict::Over(LinkEnd::RoleOver));
@@ -227,7 +230,7 @@ impl Leader {
         }
         self.learners.insert(link, Learner::new(id, observer, now));
         if let Phase::Discovery(discovery) = &mut self.phase {
-            discovery.on_introduced(id, !counts || !is_member, if is_member { accepted } else { Epoch(0) });
+            discovery.on_introduced(id, !counts || !is_member, if epoch_counts { accepted } else { Epoch(0) });
             discovery.agree(core, now, out);
         }
         self.send_leader_info(core, now, out);

@@ -4,6 +4,11 @@
 //! ([`crate::follower`]), with OBSERVERINFO for FOLLOWERINFO. An observer acknowledges NEWLEADER and UPTODATE, since the
 //! leader's side waits for that, and nothing else.
 
+mod master;
+mod rotation;
+#[cfg(test)]
+mod tests;
+
 use oxkeeper_proto::quorum::Packet;
 use oxkeeper_types::{Epoch, Zxid};
 
@@ -12,6 +17,9 @@ use crate::follower::{SyncedHistory, check_follows, repeats_zxid};
 use crate::input::LinkId;
 use crate::misbehaved::{Misbehaved, unexpected};
 use crate::output::{Notice, Output};
+
+pub(crate) use master::Master;
+pub(crate) use rotation::Rotation;
 
 #[derive(Clone, Debug)]
 pub(crate) struct Inform {

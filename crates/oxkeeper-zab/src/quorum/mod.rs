@@ -6,6 +6,7 @@
 mod ack_set;
 mod hierarchical;
 mod majority;
+mod oracle;
 #[cfg(test)]
 mod tests;
 
@@ -18,6 +19,8 @@ use oxkeeper_types::ensemble::{Ensemble, Weight};
 pub use ack_set::AckSet;
 use hierarchical::Hierarchical;
 use majority::Majority;
+use oracle::Oracle;
+pub(crate) use oracle::Waiver;
 
 /// What a quorum is under one configuration.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -32,6 +35,7 @@ pub struct Quorums {
     active: Rule,
     /// The last seen configuration, only while it is newer than the active one.
     proposed: Option<Rule>,
+    oracle: Oracle,
 }
 
 impl Quorums {
@@ -39,7 +43,7 @@ impl Quorums {
     /// `Leader.lead`).
     pub fn new(active: &Ensemble, last_seen: Option<&Ensemble>) -> Quorums {
         let proposed = last_seen.filter(|seen| seen.version() > active.version()).map(Rule::of);
-        Quorums { active: Rule::of(active), proposed }
+        Quorums { active: Rule::of(active), proposed, oracle: Oracle::default() }
     }
 
     /// Under one configuration alone.
@@ -49,7 +53,7 @@ impl Quorums {
 
     /// Whether `servers` hold a quorum of every configuration. Who does not vote in one is not counted there.
     pub fn contains(&self, servers: &BTreeSet<ServerId>) -> bool {
-        self.rules().all(|rule| rule.contains(servers))
+        self.rules().all(|rule| rule.contains(servers) || self.is_waived(rule, |id| servers.contains(&id)))
     }
 
     /// Whether `servers` hold a quorum of one configuration at least.
@@ -60,12 +64,12 @@ impl Quorums {
     /// Whether those that `agrees` picks out may elect: a quorum of the active configuration. Voters of one that is proposed may not know of
     /// it, and so not vote; they are counted where it matters, from discovery on. (The reference wants both, and waits for them.)
     pub fn elects_where(&self, agrees: impl Fn(ServerId) -> bool) -> bool {
-        self.active.contains_where(agrees)
+        self.active.contains_where(&agrees) || self.is_waived(&self.active, &agrees)
     }
 
     /// As [`Quorums::contains`] for those of the voters that `agrees` picks out; for a leader, who asks with every acknowledgement.
     pub fn contains_where(&self, agrees: impl Fn(ServerId) -> bool) -> bool {
-        self.rules().all(|rule| rule.contains_where(&agrees))
+        self.rules().all(|rule| rule.contains_where(&agrees) || self.is_waived(rule, &agrees))
     }
 
     /// Whether `server` votes in at least one configuration.

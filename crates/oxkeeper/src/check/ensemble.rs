@@ -36,6 +36,18 @@ pub fn check(config: &Config, settings: Option<&Settings>, out: &mut Section) {
         }
     }
     let (status, message) = verdict(&Quorums::of(&ensemble.members), ensemble.my_id, &modes);
+    if let Some(path) = config.oracle_path().filter(|_| modes.len() == 2) {
+        let name = format!("oraclePath {}", path.display());
+        match oxkeeper_server::peer::oracle::read_oracle(&path) {
+            Ok(true) => out.ok(format!("{name} authorises this server to serve alone")),
+            Ok(false) => out.ok(format!("{name} does not authorise this server to serve alone")),
+            Err(error) => out.warn(format!("{name}: {error}; this server cannot serve alone")),
+        }
+        let has = |wanted| modes.values().any(|mode| mode.as_deref().is_ok_and(|mode| mode == wanted));
+        if has("leader") && has("follower") {
+            return out.warn("the other server continues without this one only if its oracle authorises it");
+        }
+    }
     out.add(status, message);
 }
 

@@ -16,7 +16,7 @@ pub(super) const METRICS: &[Metric] = &[
     metric(
         "observer_master_id",
         "ID of the server that this observer follows.",
-        Gauge(|s| zab(s).leader.map_or(-1, |id| id.0)),
+        Gauge(|s| s.metrics.quorum.dialled.load(Relaxed)),
     )
     .only(Scope::Observer)
     .only_in(Format::Mntr),

@@ -5,7 +5,6 @@ use super::{Kind, Metric, metric};
 
 const WATCHES: &str = "Always 0: watches are removed when their connection closes.";
 const CACHE: &str = "Always 0: there is no response cache.";
-const OBSERVER_MASTER: &str = "Always 0: observers always connect to the leader.";
 const LOCAL_SESSIONS: &str = "Always 0: all sessions are global.";
 const NETTY: &str = "Always 0: there is no Netty.";
 const FATAL: &str = "Always 0: a fatal error ends the process.";
@@ -20,9 +19,6 @@ pub(super) const METRICS: &[Metric] = &[
     metric("response_packet_cache_misses", CACHE, NotApplicable(Kind::Counter)),
     metric("response_packet_get_children_cache_hits", CACHE, NotApplicable(Kind::Counter)),
     metric("response_packet_get_children_cache_misses", CACHE, NotApplicable(Kind::Counter)),
-    metric("om_commit_process_time_ms", OBSERVER_MASTER, NotApplicable(Kind::Quantiles)),
-    metric("om_proposal_process_time_ms", OBSERVER_MASTER, NotApplicable(Kind::Quantiles)),
-    metric("skip_learner_request_to_next_processor_count", OBSERVER_MASTER, NotApplicable(Kind::Counter)),
     metric("local_sessions", LOCAL_SESSIONS, NotApplicable(Kind::Gauge)),
     metric("netty_queued_buffer_capacity", NETTY, NotApplicable(Kind::Summary)),
     metric("unrecoverable_error_count", FATAL, NotApplicable(Kind::Counter)),
@@ -31,4 +27,5 @@ pub(super) const METRICS: &[Metric] = &[
     metric("read_commit_proc_req_queued", COMMIT_PROCESSOR, NotApplicable(Kind::Summary)),
     metric("requests_not_forwarded_to_commit_processor", COMMIT_PROCESSOR, NotApplicable(Kind::Counter)),
     metric("session_queues_drained", COMMIT_PROCESSOR, NotApplicable(Kind::Summary)),
+    metric("skip_learner_request_to_next_processor_count", COMMIT_PROCESSOR, NotApplicable(Kind::Counter)),
 ];

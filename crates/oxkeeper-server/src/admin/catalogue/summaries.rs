@@ -245,6 +245,16 @@ pub(super) const METRICS: &[Metric] = &[
     metric("ack_latency", "Time from a proposal to a server's ACK in ms.", QuantilesSet(ack_latencies))
         .only(Scope::Leader),
     metric(
+        "om_proposal_process_time_ms",
+        "Time that an observer master spends on a proposal.",
+        Quantiles(|s| s.metrics.quorum.relay_proposal_ms.view()),
+    ),
+    metric(
+        "om_commit_process_time_ms",
+        "Time that an observer master takes to queue a commit for its observers.",
+        Quantiles(|s| s.metrics.quorum.relay_commit_ms.view()),
+    ),
+    metric(
         "learner_handler_qp_size",
         "Packets queued for a learner.",
         SummarySet(|s, emit| s.learners.iter().for_each(|(id, learner)| emit(id, learner.queue_size.clone()))),

@@ -3,8 +3,10 @@
 use super::histogram::{Histogram, OpHistograms};
 use super::{Summary, SummaryView};
 use crate::util::clock::Clock;
-use oxkeeper_machine::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use oxkeeper_machine::sync::atomic::{AtomicI64, AtomicU64, Ordering::Relaxed};
 use oxkeeper_machine::sync::{Arc, Mutex};
+use oxkeeper_proto::quorum::Packet;
+use oxkeeper_replica::Input;
 use std::collections::BTreeMap;
 use std::sync::OnceLock;
 
@@ -69,11 +71,27 @@ pub struct QuorumMetrics {
     pub(crate) diffs_in_flight: Summary,
     pub(crate) snapshots_in_flight: Summary,
     pub(crate) socket_close_ms: Summary,
+    pub(crate) relay_proposal_ms: Summary,
+    pub(crate) relay_commit_ms: Summary,
+    /// The ID of the leader or observer master that was dialled last.
+    pub(crate) dialled: AtomicI64,
     pub(crate) revalidations: AtomicU64,
     pub(crate) abandoned_by_voter: AtomicU64,
     /// By server ID. The core refreshes it whenever it is asked for a report.
     pub(crate) learners: Mutex<BTreeMap<i64, LearnerView>>,
     pub(crate) tls: OnceLock<Arc<oxkeeper_tls::Context>>,
+}
+
+impl QuorumMetrics {
+    /// Where an observer master records the time that it spends on `input`.
+    pub(crate) fn relay_summary(&self, input: &Input) -> Option<&Summary> {
+        let Input::Peer(oxkeeper_zab::Input::Packet { packet, .. }) = input else { return None };
+        match packet {
+            Packet::Proposal { .. } => Some(&self.relay_proposal_ms),
+            Packet::Commit { .. } => Some(&self.relay_commit_ms),
+            _ => None,
+        }
+    }
 }
 
 /// A synchronised follower or observer, as its leader sees it.

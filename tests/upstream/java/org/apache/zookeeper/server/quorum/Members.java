@@ -99,6 +99,9 @@ public final class Members {
         if (peer.getLearnerType() == LearnerType.OBSERVER) {
             lines.add("peerType=observer");
         }
+        if (peer.getQuorumVerifier().getOraclePath() != null) {
+            lines.add("oraclePath=" + peer.getQuorumVerifier().getOraclePath());
+        }
         for (String line : peer.getQuorumVerifier().toString().split("\n")) {
             if (!line.startsWith("version=")) {
                 lines.add(line);

@@ -1,0 +1,65 @@
+//! The listeners of `observerMasterPort`. As in ZooKeeper, they are open only while this server is a follower that serves, so
+//! observers are refused by other servers and a leader can share a host with its follower.
+
+use super::address::{Place, listen_address};
+use super::listeners::{BACKLOG, BIND_PAUSE};
+use super::shared::PeerShared;
+use oxkeeper_machine::net::{Poll, TcpListener};
+use oxkeeper_machine::sync::atomic::Ordering::Relaxed;
+use oxkeeper_machine::time::Instant;
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
+use std::io;
+use std::net::SocketAddr;
+
+/// The poll token that all of these listeners share.
+pub(super) const TOKEN: usize = usize::MAX - 1;
+
+#[derive(Default)]
+pub(super) struct ObserverPort {
+    wanted: Vec<Place>,
+    listeners: BTreeMap<SocketAddr, TcpListener>,
+    pub retry_at: Option<Instant>,
+}
+
+impl ObserverPort {
+    pub fn listeners(&self) -> impl Iterator<Item = &TcpListener> {
+        self.listeners.values()
+    }
+
+    /// Follows this server's role and addresses.
+    pub fn update(&mut self, shared: &PeerShared, poll: &Poll, now: Instant) {
+        let Some(port) = shared.observer_port else { return };
+        let is_open = shared.is_serving_follower.load(Relaxed);
+        let own = shared.directory.get().own_places(false).into_iter().filter(|_| is_open);
+        let wanted: Vec<Place> = own.map(|place| Place { port, ..place }).collect();
+        if wanted != self.wanted {
+            *self = ObserverPort { wanted: wanted.clone(), ..ObserverPort::default() };
+        } else if self.retry_at.is_none_or(|at| now < at) {
+            return;
+        }
+        let is_retry = self.retry_at.take().is_some();
+        for place in &wanted {
+            if let Err(error) = self.open(shared, poll, place) {
+                self.retry_at = Some(now + BIND_PAUSE);
+                if !is_retry {
+                    tracing::error!(
+                        "cannot listen on observerMasterPort {place}: {error}. This follower serves no observers there until \
+                         the port is available"
+                    );
+                }
+            }
+        }
+    }
+
+    fn open(&mut self, shared: &PeerShared, poll: &Poll, place: &Place) -> io::Result<()> {
+        let address = listen_address(place, shared.options.listen_on_all)?;
+        if let Entry::Vacant(entry) = self.listeners.entry(address) {
+            let listener = TcpListener::listen(address, BACKLOG)?;
+            poll.registry().register(&listener, TOKEN)?;
+            tracing::info!("serving observers at {address}");
+            entry.insert(listener);
+        }
+        Ok(())
+    }
+}

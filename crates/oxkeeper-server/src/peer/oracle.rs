@@ -1,0 +1,47 @@
+//! Reads the file at `oraclePath`. It is read for each decision and never cached, so a process that was paused cannot act on an
+//! authorisation that has since been revoked.
+
+use std::io::{self, Read};
+use std::path::{Path, PathBuf};
+
+pub(crate) struct OracleFile {
+    path: PathBuf,
+    /// Only changes are logged.
+    last: Option<Result<bool, io::ErrorKind>>,
+}
+
+impl OracleFile {
+    pub fn new(path: PathBuf) -> OracleFile {
+        OracleFile { path, last: None }
+    }
+
+    pub fn is_granted(&mut self) -> bool {
+        let result = read_oracle(&self.path);
+        let answer = result.as_ref().copied().map_err(io::Error::kind);
+        if self.last.replace(answer) != Some(answer) {
+            let path = self.path.display();
+            match result {
+                Ok(true) => tracing::warn!("oraclePath {path} authorises this server to serve without the other voter"),
+                Ok(false) => tracing::info!("oraclePath {path} does not authorise this server to serve alone"),
+                Err(error) => {
+                    tracing::warn!("oraclePath {path}: {error}. This server cannot serve alone until it reads 1")
+                }
+            }
+        }
+        answer == Ok(true)
+    }
+}
+
+/// Whether the file authorises this server. As in ZooKeeper, only the first byte counts.
+pub fn read_oracle(path: &Path) -> io::Result<bool> {
+    // Opening a FIFO would block consensus.
+    if !path.metadata()?.is_file() {
+        return Err(io::Error::new(io::ErrorKind::InvalidInput, "not a regular file"));
+    }
+    let mut first = [0];
+    match (std::fs::File::open(path)?.read(&mut first)?, &first) {
+        (1, b"1") => Ok(true),
+        (1, b"0") => Ok(false),
+        _ => Err(io::Error::new(io::ErrorKind::InvalidData, "the first byte must be 0 or 1")),
+    }
+}

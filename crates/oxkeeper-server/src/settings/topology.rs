@@ -1,0 +1,37 @@
+//! Observer masters and the quorum oracle, which concern both the replica and the peer ports.
+
+use crate::peer::shared::PeerShared;
+use oxkeeper_config::Config;
+use oxkeeper_replica::Replica;
+use std::path::PathBuf;
+
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Topology {
+    observer_port: Option<u16>,
+    retained_bytes: usize,
+    oracle_path: Option<PathBuf>,
+}
+
+impl Topology {
+    pub fn from_config(config: &Config) -> Topology {
+        config.ensemble.as_ref().map_or_else(Topology::default, |ensemble| Topology {
+            observer_port: ensemble.observer_master_port,
+            retained_bytes: ensemble.observer_master_limit_bytes as usize,
+            oracle_path: config.oracle_path(),
+        })
+    }
+
+    pub fn configure_replica(&self, replica: &mut Replica) {
+        if self.observer_port.is_some() {
+            replica.enable_observer_masters(self.retained_bytes);
+        }
+        if self.oracle_path.is_some() {
+            replica.enable_oracle();
+        }
+    }
+
+    pub fn configure_peers(&self, peers: &mut PeerShared) {
+        peers.observer_port = self.observer_port;
+        peers.oracle_path.clone_from(&self.oracle_path);
+    }
+}

@@ -1,0 +1,323 @@
+//! The observer master: a follower that synchronises observers and relays commits to them in place of the leader.
+//!
+//! It exists only while the follower is in the broadcast phase, so the epoch is established and no step waits for a quorum.
+//! Observers get only what this server knows to be committed. The replica relays their requests.
+
+use std::collections::BTreeMap;
+
+use oxkeeper_proto::quorum::{LEARNER_PROTOCOL, LearnerInfo, Packet};
+use oxkeeper_types::persist::TxnBytes;
+use oxkeeper_types::{Epoch, Millis, ServerId, Zxid};
+
+use crate::core::{Core, send};
+use crate::input::{Input, LinkId};
+use crate::misbehaved::{Misbehaved, unexpected};
+use crate::output::{LinkEnd, Output};
+use crate::report::LearnerReport;
+use crate::sync_plan::{self, Means, SyncPlan};
+
+#[derive(Clone, Debug)]
+pub(crate) struct Master {
+    epoch: Epoch,
+    leader_link: LinkId,
+    observers: BTreeMap<LinkId, Observer>,
+    /// The last commit that was relayed.
+    relayed: Zxid,
+    /// The last committed reconfiguration, and the leader that it named.
+    activation: Option<(Zxid, ServerId)>,
+    next_ping: Millis,
+    next_check: Millis,
+}
+
+#[derive(Clone, Debug)]
+struct Observer {
+    id: Option<ServerId>,
+    /// The last packet or change of state.
+    since: Millis,
+    state: State,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum State {
+    Connected,
+    EpochSent,
+    /// The observer's previous master was ahead of this one. It waits until `seen` is committed here.
+    Ahead {
+        last: Zxid,
+        seen: Zxid,
+    },
+    /// Waits for a free slot under the concurrent sync limits.
+    Queued {
+        last: Zxid,
+    },
+    ReadingLog {
+        last: Zxid,
+    },
+    Freezing,
+    SendingSnapshot,
+    SnapshotSent,
+    DiffSent,
+    Synced,
+}
+
+impl State {
+    fn awaits_ack(self) -> bool {
+        matches!(self, State::SendingSnapshot | State::SnapshotSent | State::DiffSent)
+    }
+}
+
+impl Master {
+    pub fn new(core: &Core, now: Millis, epoch: Epoch, leader_link: LinkId) -> Master {
+        let (observers, relayed) = (BTreeMap::new(), core.committed);
+        Master { epoch, leader_link, observers, relayed, activation: None, next_ping: now, next_check: now }
+    }
+
+    pub fn is_synced(&self, link: LinkId) -> bool {
+        self.state(link) == Some(State::Synced)
+    }
+
+    pub fn report(&self) -> Vec<LearnerReport> {
+        let report = |(&link, observer): (&LinkId, &Observer)| {
+            let (server, synced) = (observer.id.unwrap_or(ServerId(-1)), observer.state == State::Synced);
+            LearnerReport { server, link, observer: true, synced, acked: Zxid::ZERO }
+        };
+        self.observers.iter().filter(|(_, observer)| observer.state != State::Connected).map(report).collect()
+    }
+
+    pub fn next_deadline(&self) -> Option<Millis> {
+        (!self.observers.is_empty()).then_some(self.next_check)
+    }
+
+    pub fn stop(self, out: &mut Vec<Output>) {
+        out.extend(self.observers.into_keys().map(|link| Output::CloseLink { link, why: LinkEnd::RoleOver }));
+    }
+
+    /// Sees each input before the follower, which ignores those of other links than the leader's.
+    pub fn before_step(&mut self, core: &mut Core, now: Millis, input: &Input, out: &mut Vec<Output>) {
+        match *input {
+            Input::Packet { link, ref packet } if link == self.leader_link => match *packet {
+                Packet::CommitAndActivate { zxid, leader } => self.activation = Some((zxid, leader)),
+                Packet::Ping { .. } => self.ping(core, now, out),
+                _ => {}
+            },
+            Input::Packet { link, ref packet } => {
+                if let Err(how) = self.on_packet(core, now, link, packet, out) {
+                    self.close(link, how.into(), out);
+                }
+            }
+            Input::LearnerConnected { link } => {
+                self.observers.insert(link, Observer { id: None, since: now, state: State::Connected });
+            }
+            Input::LinkClosed { link } => drop(self.observers.remove(&link)),
+            Input::HistoryRead { link, ref txns, .. } => {
+                if let Some(State::ReadingLog { last }) = self.state(link) {
+                    let plan = sync_plan::choose_with_log(&core.history, last, txns.as_deref(), false);
+                    // If the snapshot has to wait for a slot, the log is not read again.
+                    let last = if plan == SyncPlan::Snap { Zxid::NONE } else { last };
+                    let state = self.synchronise(core, link, last, plan, txns.as_deref().unwrap_or_default(), out);
+                    self.enter(link, state, now);
+                }
+            }
+            Input::ImageFrozen { link, zxid } if self.state(link) == Some(State::Freezing) => {
+                self.send_history(core, link, zxid, &[], out);
+                self.enter(link, State::SendingSnapshot, now);
+            }
+            Input::ImageSent { link } if self.state(link) == Some(State::SendingSnapshot) => {
+                self.enter(link, State::SnapshotSent, now);
+            }
+            Input::Tick if now >= self.next_check => self.close_late(core, now, out),
+            _ => {}
+        }
+    }
+
+    /// Relays new commits first, so that the history of a new observer ends where its INFORM packets begin.
+    pub fn after_step(&mut self, core: &Core, now: Millis, out: &mut Vec<Output>) {
+        if self.relayed < core.committed {
+            self.relay_commits(core, out);
+        }
+        let ready = |(&link, observer): (&LinkId, &Observer)| match observer.state {
+            State::Ahead { last, seen } if seen <= core.committed => Some((link, last)),
+            State::Queued { last } => Some((link, last)),
+            _ => None,
+        };
+        for (link, last) in self.observers.iter().filter_map(ready).collect::<Vec<_>>() {
+            let means = Means { force_snapshot: core.options.force_snapshot_sync, log: core.options.sync_from_disk };
+            let state = self.synchronise(core, link, last, sync_plan::choose(&core.history, last, means), &[], out);
+            self.enter(link, state, now);
+        }
+    }
+
+    fn relay_commits(&mut self, core: &Core, out: &mut Vec<Output>) {
+        for (zxid, txn) in committed_after(core, self.relayed).cloned() {
+            let packet = match self.activation {
+                Some((at, leader)) if at == zxid => Packet::InformAndActivate { zxid, leader, txn },
+                _ => Packet::Inform { zxid, txn },
+            };
+            for (link, _) in self.observers.iter().filter(|(_, o)| o.state == State::Synced || o.state.awaits_ack()) {
+                send(*link, packet.clone(), out);
+            }
+        }
+        self.relayed = core.committed;
+    }
+
+    /// Pings follow the leader's, so observers notice a lost leader as early as this server does. They are rate-limited
+    /// because the leader also pings for each `sync`.
+    fn ping(&mut self, core: &Core, now: Millis, out: &mut Vec<Output>) {
+        if now < self.next_ping {
+            return;
+        }
+        self.next_ping = now + Millis(core.half_tick().0 / 4);
+        for (link, _) in self.observers.iter().filter(|(_, observer)| observer.state == State::Synced) {
+            send(*link, Packet::Ping { zxid: self.relayed, touched: None }, out);
+        }
+    }
+
+    fn on_packet(
+        &mut self,
+        core: &mut Core,
+        now: Millis,
+        link: LinkId,
+        packet: &Packet,
+        out: &mut Vec<Output>,
+    ) -> Result<(), Misbehaved> {
+        let Some(&Observer { id, state, .. }) = self.observers.get(&link) else { return Ok(()) };
+        let next = match (state, packet) {
+            (State::Connected, Packet::ObserverInfo { info, .. }) => {
+                self.register(core, link, info, out)?;
+                send(link, Packet::LeaderInfo { epoch: self.epoch, protocol_version: LEARNER_PROTOCOL }, out);
+                State::EpochSent
+            }
+            (State::Connected, _) => return Err(unexpected("OBSERVERINFO on observerMasterPort", packet)),
+            (State::EpochSent, Packet::AckEpoch(ack)) => match ack.end_of_history() {
+                // Transactions of this epoch come from the current leader, so they must not be truncated.
+                Some(seen) if seen > Zxid::new(self.epoch, 0) => State::Ahead { last: ack.last_zxid, seen },
+                _ => State::Queued { last: ack.last_zxid },
+            },
+            (State::EpochSent, _) => return Err(unexpected("ACKEPOCH", packet)),
+            (_, Packet::Ack { zxid }) if state.awaits_ack() && *zxid == Zxid::new(self.epoch, 0) => {
+                if let Some(id) = id {
+                    core.snapshot_limits.reset(id);
+                }
+                send(link, Packet::UpToDate { zxid: Zxid::NONE }, out);
+                State::Synced
+            }
+            (State::Synced, Packet::Ack { .. } | Packet::Ping { .. }) => State::Synced,
+            (State::Synced, _) => return Err(unexpected("ACK or PING", packet)),
+            _ => return Err(unexpected("only the ACK of NEWLEADER during synchronisation", packet)),
+        };
+        self.enter(link, next, now);
+        Ok(())
+    }
+
+    fn register(
+        &mut self,
+        core: &Core,
+        link: LinkId,
+        info: &LearnerInfo,
+        out: &mut Vec<Output>,
+    ) -> Result<(), Misbehaved> {
+        if info.protocol_version < LEARNER_PROTOCOL {
+            return Err(Misbehaved::OldProtocol { got: info.protocol_version });
+        }
+        let ours = core.election.ensemble().version();
+        if info.config_version > ours {
+            return Err(Misbehaved::ConfigAhead { ours, got: info.config_version });
+        }
+        if info.server == Some(core.me()) {
+            return Err(Misbehaved::OurId { id: core.me() });
+        }
+        // Observers outside the membership may share a negative ID.
+        let is_same = |observer: &Observer| observer.id == info.server && observer.id.is_some_and(|id| id.0 >= 0);
+        if let Some((&earlier, _)) = self.observers.iter().find(|(_, observer)| is_same(observer)) {
+            self.close(earlier, LinkEnd::Replaced, out);
+        }
+        self.observers.entry(link).and_modify(|observer| observer.id = info.server);
+        Ok(())
+    }
+
+    /// Starts `plan` and returns the observer's next state. `older` is what was read from the log on disk.
+    fn synchronise(
+        &self,
+        core: &Core,
+        link: LinkId,
+        last: Zxid,
+        plan: SyncPlan,
+        older: &[(Zxid, TxnBytes)],
+        out: &mut Vec<Output>,
+    ) -> State {
+        let (first, after) = match plan {
+            _ if !self.has_slot(core, link, plan == SyncPlan::Snap) => return State::Queued { last },
+            SyncPlan::ReadLog => {
+                out.push(Output::ReadHistory { link, after: last });
+                return State::ReadingLog { last };
+            }
+            SyncPlan::Snap => {
+                out.push(Output::FreezeImage { link });
+                return State::Freezing;
+            }
+            SyncPlan::Trunc { to } => (Packet::Trunc { zxid: to }, to),
+            SyncPlan::Diff { behind } => (Packet::Diff { zxid: core.committed }, behind),
+        };
+        send(link, first, out);
+        self.send_history(core, link, after, older, out);
+        State::DiffSent
+    }
+
+    fn send_history(&self, core: &Core, link: LinkId, after: Zxid, older: &[(Zxid, TxnBytes)], out: &mut Vec<Output>) {
+        let older = older.iter().filter(|(zxid, _)| *zxid > after && *zxid <= core.history.after());
+        for (zxid, txn) in older.chain(committed_after(core, after)).cloned() {
+            send(link, Packet::Proposal { zxid, txn }, out);
+            send(link, Packet::Commit { zxid }, out);
+        }
+        send(link, Packet::NewLeader { epoch: self.epoch, config: Some(core.election.ensemble().to_string()) }, out);
+    }
+
+    fn has_slot(&self, core: &Core, link: LinkId, is_snapshot: bool) -> bool {
+        let competes = |(other, observer): &(&LinkId, &Observer)| match observer.state {
+            State::Freezing | State::SendingSnapshot | State::SnapshotSent => is_snapshot,
+            State::ReadingLog { .. } | State::DiffSent => !is_snapshot && **other != link,
+            _ => false,
+        };
+        let max = if is_snapshot { core.options.snapshot_syncs_max } else { core.options.diff_syncs_max };
+        self.observers.iter().filter(competes).count() < max as usize
+    }
+
+    fn close_late(&mut self, core: &mut Core, now: Millis, out: &mut Vec<Output>) {
+        self.next_check = now + core.half_tick();
+        self.observers.retain(|&link, observer| {
+            let installing = observer.id.filter(|_| observer.state == State::SnapshotSent);
+            let limit = match observer.state {
+                State::Queued { .. } | State::ReadingLog { .. } | State::Freezing | State::SendingSnapshot => {
+                    return true;
+                }
+                State::Ahead { .. } | State::Synced => core.sync_time(),
+                _ => installing.map_or(core.init_time(), |id| core.snapshot_time(id)),
+            };
+            if now < observer.since + limit {
+                return true;
+            }
+            if let Some(id) = installing {
+                core.snapshot_limits.double(id);
+            }
+            out.push(Output::CloseLink { link, why: LinkEnd::Silent });
+            false
+        });
+    }
+
+    fn state(&self, link: LinkId) -> Option<State> {
+        self.observers.get(&link).map(|observer| observer.state)
+    }
+
+    fn enter(&mut self, link: LinkId, state: State, now: Millis) {
+        self.observers.entry(link).and_modify(|observer| (observer.state, observer.since) = (state, now));
+    }
+
+    fn close(&mut self, link: LinkId, why: LinkEnd, out: &mut Vec<Output>) {
+        self.observers.remove(&link);
+        out.push(Output::CloseLink { link, why });
+    }
+}
+
+fn committed_after(core: &Core, after: Zxid) -> impl Iterator<Item = &(Zxid, TxnBytes)> {
+    core.history.behind(after).take_while(|(zxid, _)| *zxid <= core.committed)
+}

@@ -1,0 +1,137 @@
+//! Packet transcripts of observer masters, and the observer's choice among them.
+
+use oxkeeper_proto::election::{Notification, PeerState};
+use oxkeeper_proto::quorum::Packet;
+use oxkeeper_types::{Epoch, ServerId, Zxid};
+
+use crate::testing::{Bench, commit, durable, ensemble, members, members_txn, proposal, txn, z};
+use crate::{Input, LinkId, ZabOptions};
+
+/// Server 1 follows on link 9 in epoch 2, with a log through ⟨1,3⟩.
+fn master_with(retained_bytes: usize, change: impl FnOnce(&mut ZabOptions)) -> Bench {
+    let mut options = ZabOptions::new(ServerId(1), ensemble());
+    change(&mut options);
+    let mut bench = Bench::following_with(options, 3);
+    bench.zab.enable_observer_masters(retained_bytes);
+    bench.pass(0);
+    bench
+}
+
+fn master() -> Bench {
+    master_with(0, |_| {})
+}
+
+fn ping(bench: &mut Bench) -> Vec<String> {
+    bench.packet(9, Packet::Ping { zxid: z(2, 0), touched: None })
+}
+
+#[test]
+fn a_proposal_from_before_the_observer_joined_is_relayed_once_committed() {
+    let mut m = master();
+    m.packet(9, proposal(2, 1));
+    assert_eq!(m.join(4, 4, 1), ["4 LEADERINFO 2"]);
+    assert_eq!(m.ack_epoch(4, Some(1), z(1, 2)), ["4 DIFF 1.3", "4 PROPOSAL 1.3", "4 COMMIT 1.3", "4 NEWLEADER 2"]);
+    assert_eq!(m.packet(9, commit(2, 1)), ["commit 2.1", "4 INFORM 2.1"]);
+    assert_eq!(m.ack(4, z(2, 0)), ["4 UPTODATE"]);
+    assert_eq!(m.zab.report().synced_observers(), 1);
+    assert_eq!(m.closed(9), ["close 4: RoleOver", "looking"]);
+}
+
+#[test]
+fn an_observer_ahead_of_its_master_waits_and_only_older_epochs_are_truncated() {
+    let mut m = master();
+    m.join(4, 4, 2);
+    assert!(m.ack_epoch(4, None, z(2, 1)).is_empty());
+    assert_eq!(m.sync(5, 5, z(1, 4))[1], "5 TRUNC 1.3");
+    m.packet(9, proposal(2, 1));
+    assert_eq!(m.packet(9, commit(2, 1)), ["commit 2.1", "5 INFORM 2.1", "4 DIFF 2.1", "4 NEWLEADER 2"]);
+}
+
+#[test]
+fn followers_and_packets_out_of_order_are_refused() {
+    let mut m = master();
+    assert!(m.join(2, 2, 1)[0].contains("expected OBSERVERINFO"));
+    m.join(4, 4, 1);
+    assert!(m.ack(4, z(2, 0))[0].contains("expected ACKEPOCH"));
+    m.sync(5, 4, z(1, 3));
+    assert!(m.packet(5, proposal(2, 1))[0].starts_with("close 5: Misbehaved"));
+    assert!(m.zab.is_observer_master());
+    assert_eq!(m.zab.last_logged(), z(1, 3));
+}
+
+#[test]
+fn the_size_limit_decides_between_memory_and_the_log() {
+    let mut m = master_with(1000, |options| options.commit_log_count = 1);
+    m.packet(9, proposal(2, 1));
+    m.packet(9, commit(2, 1));
+    m.join(4, 4, 1);
+    assert_eq!(m.ack_epoch(4, Some(1), z(1, 1))[0], "4 DIFF 2.1");
+
+    let mut m = master_with(1, |options| options.commit_log_count = 1);
+    m.join(4, 4, 1);
+    assert_eq!(m.ack_epoch(4, Some(1), z(1, 1)), ["read behind 1.1 for 4"]);
+    let txns = Some(vec![(z(1, 2), txn()), (z(1, 3), txn())]);
+    assert_eq!(
+        m.step(Input::HistoryRead { link: LinkId(4), after: z(1, 1), txns }),
+        ["4 DIFF 1.3", "4 PROPOSAL 1.2", "4 COMMIT 1.2", "4 PROPOSAL 1.3", "4 COMMIT 1.3", "4 NEWLEADER 2"]
+    );
+}
+
+#[test]
+fn snapshots_wait_for_a_slot() {
+    let mut m = master_with(0, |options| options.snapshot_syncs_max = 1);
+    m.join(4, 4, 0);
+    m.join(5, 5, 0);
+    assert_eq!(m.ack_epoch(4, Some(0), Zxid::ZERO), ["freeze for 4"]);
+    assert!(m.ack_epoch(5, Some(0), Zxid::ZERO).is_empty());
+    assert_eq!(m.step(Input::ImageFrozen { link: LinkId(4), zxid: z(1, 3) }), ["4 NEWLEADER 2"]);
+    assert_eq!(m.ack(4, z(2, 0)), ["4 UPTODATE", "freeze for 5"]);
+}
+
+#[test]
+fn pings_follow_the_leader_and_a_silent_observer_is_closed() {
+    let mut m = master();
+    m.sync(4, 4, z(1, 3));
+    assert!(m.pass(9000).is_empty());
+    assert_eq!(ping(&mut m), ["4 PING 1.3"]);
+    assert!(ping(&mut m).is_empty());
+    assert_eq!(m.pass(1000), ["close 4: Silent"]);
+}
+
+#[test]
+fn a_reconfiguration_is_relayed_with_its_leader() {
+    let mut m = master_with(0, |options| options.reconfig_enabled = true);
+    m.sync(4, 4, z(1, 3));
+    let zxid = z(2, 1);
+    m.packet(9, Packet::Proposal { zxid, txn: members_txn(&members(&[1, 2], &[4], zxid)) });
+    let lines = m.packet(9, Packet::CommitAndActivate { zxid, leader: ServerId(2) });
+    assert!(lines.contains(&"4 INFORMANDACTIVATE 2.1 2".into()), "{lines:?}");
+}
+
+/// The servers that observer 4 dials if all refuse. Server 3 leads.
+fn dials(seed: u64, count: usize) -> Vec<i64> {
+    let mut o = Bench::with(ZabOptions { seed, ..ZabOptions::new(ServerId(4), ensemble()) }, durable(1));
+    o.zab.enable_observer_masters(0);
+    let attempt = |_| {
+        let mut lines = o.pass(200);
+        for (from, state) in [(3, PeerState::Leading), (2, PeerState::Following)] {
+            let (leader, zxid, peer_epoch) = (ServerId(3), z(1, 1), Epoch(2));
+            let notification = Notification { state, leader, zxid, round: 7, peer_epoch, version: 2, config: None };
+            lines.extend(o.step(Input::Notification { from: ServerId(from), notification }));
+        }
+        let dialled = lines.iter().find_map(|line| line.strip_prefix("dial ")).unwrap().parse().unwrap();
+        assert_eq!(o.step(Input::LeaderUnreachable { leader: ServerId(dialled) }), ["looking"]);
+        dialled
+    };
+    (0..count).map(attempt).collect()
+}
+
+#[test]
+fn an_observer_rotates_through_the_followers_before_it_tries_the_leader() {
+    let all = dials(0, 24);
+    let (a, b) = (all[0], 3 - all[0]);
+    assert_eq!(all[..20], [a, b].repeat(10));
+    assert_eq!(all[20..], [3, a, b, 3]);
+    let first_choices = (0..100).filter(|seed| dials(*seed, 1) == [1]).count();
+    assert!((30..70).contains(&first_choices), "{first_choices}");
+}

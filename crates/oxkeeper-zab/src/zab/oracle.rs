@@ -1,0 +1,67 @@
+//! `oraclePath`: an external failure detector may authorise one of two voters to form a quorum alone.
+//!
+//! The oracle is consulted only while the other voter is missing. Its grant becomes a [`Waiver`] in the quorum rule, so elections,
+//! discovery, commits and `sync` all follow it. Safety then rests on the oracle never authorising both voters, or a stale one.
+
+use oxkeeper_types::Millis;
+
+use super::{Role, Zab};
+use crate::input::Input;
+use crate::output::{LinkEnd, Output};
+use crate::quorum::Waiver;
+
+/// How often an idle server consults the oracle while it needs it.
+const POLL_INTERVAL: Millis = Millis(100);
+/// How long an election waits for the other voter, which may have newer data.
+const ELECTION_GRACE: Millis = Millis(1000);
+
+impl Zab {
+    /// Turns on `oraclePath`. Call it before [`Zab::start`].
+    pub fn enable_oracle(&mut self) {
+        self.core.election.quorums_mut().enable_oracle();
+    }
+
+    /// While this is true, call [`Zab::on_oracle`] with a fresh answer before each batch of inputs and at each deadline.
+    pub fn needs_oracle(&self) -> bool {
+        let Some(partner) = self.core.oracle_partner() else { return false };
+        match &self.role {
+            Role::Looking(_) => true,
+            Role::Leading(leader) if leader.is_established() => !leader.has_follower(partner),
+            Role::Leading(_) => self.core.quorums().waiver().is_some(),
+            Role::Following(_) => false,
+        }
+    }
+
+    /// Takes the oracle's answer: whether this server may proceed without the other voter.
+    pub fn on_oracle(&mut self, now: Millis, is_granted: bool, out: &mut Vec<Output>) {
+        let Some(absent) = self.core.oracle_partner().filter(|_| self.needs_oracle()) else { return };
+        self.core.oracle_answered = Some(now);
+        let is_early = matches!(&self.role, Role::Looking(looking) if now < looking.since + ELECTION_GRACE);
+        let waiver = (is_granted && !is_early).then_some(Waiver { survivor: self.core.me(), absent });
+        if waiver == self.core.quorums().waiver() {
+            return;
+        }
+        self.core.election.quorums_mut().set_waiver(waiver);
+        match &mut self.role {
+            Role::Leading(leader) if waiver.is_some() => {
+                let verdict = leader.commit_acked(&mut self.core, out);
+                self.settle(now, verdict, out);
+            }
+            // The acknowledgements of these phases are counted under the waiver.
+            Role::Leading(leader) if !leader.is_established() => self.end_role(now, LinkEnd::RoleOver, out),
+            Role::Looking(_) => self.core.election.weigh(now),
+            _ => {}
+        }
+        self.step(now, Input::Tick, out);
+    }
+
+    pub(super) fn oracle_deadline(&self) -> Option<Millis> {
+        self.needs_oracle().then(|| self.core.oracle_answered.map_or(Millis(0), |at| at + POLL_INTERVAL))
+    }
+
+    pub(super) fn forget_oracle(&mut self) {
+        if self.core.oracle_answered.take().is_some() {
+            self.core.election.quorums_mut().set_waiver(None);
+        }
+    }
+}

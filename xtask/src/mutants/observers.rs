@@ -1,0 +1,34 @@
+//! Mutants of observer masters.
+
+use super::Mutant;
+
+pub const MUTANTS: &[Mutant] = &[
+    Mutant {
+        name: "master-relays-uncommitted",
+        what: "an observer master relays outstanding proposals along with each commit",
+        like: "",
+        edits: &[("zab/src/observer/master.rs", "*zxid <= core.committed", "true")],
+    },
+    Mutant {
+        name: "master-skips-syncing-observers",
+        what: "an observer misses the commits between NEWLEADER and its ACK",
+        like: "BG031",
+        edits: &[("zab/src/observer/master.rs", "o.state.awaits_ack()", "false")],
+    },
+    Mutant {
+        name: "master-drops-touches",
+        what: "an observer master does not report the active sessions of its observers",
+        like: "",
+        edits: &[(
+            "replica/src/forward/relay.rs",
+            "ensemble.touched(touch.session, Millis(touch.timeout_ms.into()))",
+            "()",
+        )],
+    },
+    Mutant {
+        name: "master-misroutes-sync",
+        what: "an observer master gives a SYNC to the newest request instead of the oldest",
+        like: "",
+        edits: &[("replica/src/forward/relay.rs", "relay.syncs.pop_front()", "relay.syncs.pop_back()")],
+    },
+];
