@@ -22,10 +22,15 @@ PORTS = iter(random.sample(range(10000, 30000), 20000))
 Measurements = dict[str, float]
 
 
-def build() -> str:
-    """Builds the load generator and the packaged binary, unless OXKEEPER_BENCH_TOOLS and OXKEEPER_BIN name them."""
+def build_tools() -> None:
+    """Builds the load generators, unless OXKEEPER_BENCH_TOOLS names their directory."""
     if "OXKEEPER_BENCH_TOOLS" not in os.environ:
         subprocess.run(["cargo", "build", "--profile", "dist", "--quiet", "-p", "oxkeeper-bench"], cwd=ROOT, check=True)
+
+
+def build() -> str:
+    """Builds the tools and returns the binary to measure: OXKEEPER_BIN, or the packaged build."""
+    build_tools()
     return os.environ.get("OXKEEPER_BIN") or subprocess.check_output(ROOT / "packaging/build-static", text=True).strip()
 
 
@@ -70,7 +75,7 @@ class Server:
             return connection.makefile().read()
 
     def wait(self, word: str = "srvr", expected: str = "Mode:") -> float:
-        """Returns the seconds until the response to `word` contained `expected`."""
+        """Returns the seconds until the response to `word` contained `expected`. An empty word only connects."""
         start = time.monotonic()
         while self.process.poll() is None and time.monotonic() - start < 180:
             with contextlib.suppress(OSError):

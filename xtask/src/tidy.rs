@@ -37,7 +37,7 @@ const EDGES: &[(&str, &[&str])] = &[
         &["server", "cli", "tools", "scripts", "tls", "sasl", "zab", "config", "types", "client", "proto", "recipes"],
     ),
     ("oxkeeper-compat", &["client", "recipes", "proto", "types", "storage", "tree"]),
-    ("oxkeeper-bench", &["sasl", "types", "proto", "client"]),
+    ("oxkeeper-bench", &["types", "proto", "client", "recipes", "tls", "sasl"]),
     (
         "oxkeeper-sim",
         &["machine", "server", "config", "replica", "storage", "client", "recipes", "tree", "zab", "proto", "types"],

@@ -1,9 +1,11 @@
 //! One client connection: frames out, frames in, and when each request was due.
 
+use crate::tls;
 use mio::net::TcpStream;
 use oxkeeper_proto::client::{ConnectRequest, CreateRequest, DeleteRequest, PathWatchRequest, SetDataRequest};
 use oxkeeper_proto::frame::{self, Frame};
 use oxkeeper_proto::jute::Writer;
+use oxkeeper_tls::rustls::ClientConnection;
 use oxkeeper_types::acl::open_acl;
 use oxkeeper_types::{OpCode, SessionId, Zxid};
 use std::collections::VecDeque;
@@ -21,6 +23,7 @@ const FRAME_BYTES_MAX: usize = 64 << 20;
 
 pub struct Conn {
     pub socket: TcpStream,
+    pub(crate) tls: Option<Box<ClientConnection>>,
     unsent: Vec<u8>,
     sent: usize,
     buffer: Vec<u8>,
@@ -44,6 +47,7 @@ impl Conn {
         let socket = TcpStream::connect(address)?;
         let mut conn = Conn {
             socket,
+            tls: None,
             unsent: Vec::new(),
             sent: 0,
             buffer: vec![0; READ_BYTES_MIN],
@@ -108,6 +112,9 @@ impl Conn {
 
     /// Writes what the socket takes.
     pub fn flush(&mut self) -> io::Result<()> {
+        if let Some(session) = self.tls.as_mut().filter(|_| self.connected) {
+            return tls::send(session, &mut self.socket, &mut self.unsent);
+        }
         while self.connected && self.sent < self.unsent.len() {
             match self.socket.write(&self.unsent[self.sent..]) {
                 Ok(0) => return Err(ErrorKind::WriteZero.into()),
@@ -129,14 +136,18 @@ impl Conn {
             if self.filled == self.buffer.len() {
                 self.buffer.resize((2 * self.filled).max(READ_BYTES), 0);
             }
-            match self.socket.read(&mut self.buffer[self.filled..]) {
+            let read = match &mut self.tls {
+                Some(session) => tls::receive(session, &mut self.socket, &mut self.buffer[self.filled..]),
+                None => self.socket.read(&mut self.buffer[self.filled..]),
+            };
+            match read {
                 Ok(0) => return Err(ErrorKind::UnexpectedEof.into()),
                 Ok(n) => self.filled += n,
                 Err(e) if e.kind() == ErrorKind::WouldBlock => return Ok(()),
                 Err(e) => return Err(e),
             }
             // Less than there was room for: nothing is left, and news comes as an event.
-            let more = self.filled == self.buffer.len();
+            let more = self.filled == self.buffer.len() || self.tls.is_some();
             let mut at = 0;
             while let Frame::Whole { body, consumed } = frame::next(&self.buffer[at..self.filled], FRAME_BYTES_MAX) {
                 at += consumed;

@@ -6,4 +6,5 @@
 pub mod conn;
 pub mod process;
 pub mod swarm;
+mod tls;
 pub mod workload;

@@ -2,8 +2,11 @@
 
 use crate::conn::Conn;
 use mio::{Events, Interest, Poll, Token};
+use oxkeeper_tls::rustls::{ClientConfig, ClientConnection};
 use std::io;
 use std::net::SocketAddr;
+use std::path::Path;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 /// How long a server may take to accept everybody or to answer what is in flight.
@@ -12,6 +15,7 @@ const PATIENCE: Duration = Duration::from_secs(60);
 pub struct Swarm {
     poll: Poll,
     events: Events,
+    tls: Option<Arc<ClientConfig>>,
     pub conns: Vec<Conn>,
 }
 
@@ -22,21 +26,34 @@ fn failed(index: usize, error: io::Error) -> io::Error {
 
 impl Swarm {
     pub fn new() -> io::Result<Swarm> {
-        Ok(Swarm { poll: Poll::new()?, events: Events::with_capacity(4096), conns: Vec::new() })
+        Ok(Swarm { poll: Poll::new()?, events: Events::with_capacity(4096), tls: None, conns: Vec::new() })
+    }
+
+    /// Connections use TLS if `ca`, a PEM file, is given.
+    pub fn trusting(ca: Option<&Path>) -> io::Result<Swarm> {
+        Ok(Swarm { tls: ca.map(crate::tls::config).transpose()?, ..Swarm::new()? })
     }
 
     /// `count` connections, spread over the servers, each with its session.
     pub fn connect(addresses: &[SocketAddr], count: usize) -> io::Result<Swarm> {
-        let mut swarm = Swarm::new()?;
+        Swarm::new()?.with_sessions(addresses, count)
+    }
+
+    pub fn with_sessions(mut self, addresses: &[SocketAddr], count: usize) -> io::Result<Swarm> {
         for i in 0..count {
-            swarm.add(addresses[i % addresses.len()])?;
+            self.add(addresses[i % addresses.len()])?;
         }
-        swarm.until(|s| s.conns.iter().all(|c| c.ready), "not every session was established")?;
-        Ok(swarm)
+        self.until(|s| s.conns.iter().all(|c| c.ready), "not every session was established")?;
+        Ok(self)
     }
 
     pub fn add(&mut self, address: SocketAddr) -> io::Result<()> {
         let mut conn = Conn::open(address)?;
+        if let Some(config) = &self.tls {
+            let mut session = ClientConnection::new(config.clone(), address.ip().into()).map_err(io::Error::other)?;
+            session.set_buffer_limit(None);
+            conn.tls = Some(Box::new(session));
+        }
         let token = Token(self.conns.len());
         self.poll.registry().register(&mut conn.socket, token, Interest::READABLE | Interest::WRITABLE)?;
         self.conns.push(conn);

@@ -2,19 +2,21 @@
 
 use clap::Parser;
 use hdrhistogram::Histogram;
+use oxkeeper_bench::conn::Conn;
 use oxkeeper_bench::process::Usage;
 use oxkeeper_bench::swarm::Swarm;
 use oxkeeper_bench::workload::{Kind, Workload};
+use oxkeeper_types::ErrorCode;
 use std::io;
 use std::net::{SocketAddr, ToSocketAddrs};
+use std::num::NonZeroUsize;
+use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 /// Requests that the set-up keeps in flight before it waits for answers.
 const SETUP_CHUNK: usize = 2000;
 /// Handshakes under way at once in the connect workload.
 const HANDSHAKES_MAX: usize = 200;
-/// Rounds of the watch workload; the median counts.
-const WATCH_ROUNDS: usize = 5;
 
 #[derive(Parser)]
 #[command(about = "Load on anything that speaks the ZooKeeper client protocol")]
@@ -22,7 +24,7 @@ struct Args {
     /// Comma-separated host:port
     #[arg(long, default_value = "127.0.0.1:2181")]
     hosts: String,
-    /// get | set | mix:PERCENT_READS | create | eph | list | fill:COUNT | watch:WATCHERS | connect
+    /// get | set | mix:PERCENT_READS | create | eph | list | fill:COUNT | watch:WATCHERS | register:WATCHES | connect
     #[arg(long, default_value = "get")]
     op: String,
     #[arg(long, default_value_t = 50)]
@@ -50,6 +52,18 @@ struct Args {
     /// The node below which everything happens
     #[arg(long, default_value = "/oxkeeper-load")]
     root: String,
+    /// Connect with TLS, trusting the CA in this PEM file
+    #[arg(long)]
+    tls: Option<PathBuf>,
+    /// Send this many requests instead of running for a time
+    #[arg(long)]
+    requests: Option<usize>,
+    /// Children per parent in the fill workload
+    #[arg(long, default_value = "1000")]
+    children: NonZeroUsize,
+    /// Rounds of the watch workload; the median counts
+    #[arg(long, default_value = "5")]
+    rounds: NonZeroUsize,
 }
 
 fn main() -> io::Result<()> {
@@ -63,7 +77,7 @@ fn main() -> io::Result<()> {
     if args.op == "connect" {
         return connect(&args, &hosts, &pids);
     }
-    let mut swarm = Swarm::connect(&hosts, args.conns)?;
+    let mut swarm = Swarm::trusting(args.tls.as_deref())?.with_sessions(&hosts, args.conns)?;
     swarm.conns[0].create(&args.root, b"", 0, Instant::now());
     swarm.drain()?;
     let (name, parameter) = args.op.split_once(':').unwrap_or((&args.op, ""));
@@ -78,10 +92,16 @@ fn main() -> io::Result<()> {
         "list" => Kind::List,
         "fill" => return fill(&args, number()?, &mut swarm, &pids),
         "watch" => return watch(&args, number()?, &mut swarm),
+        "register" => return register(&args, number()?, &mut swarm, &pids),
         other => return Err(io::Error::other(format!("--op {other}: see --help"))),
     };
     let mut workload = Workload::new(kind, &args.root, args.keys, args.size);
     set_up(&workload, &mut swarm)?;
+    if let Some(count) = args.requests {
+        return counted(&args, count, &mut swarm, &pids, ErrorCode::Ok, |conn, n| {
+            workload.issue(conn, n, Instant::now())
+        });
+    }
     steady(&args, &mut workload, &mut swarm, &pids)
 }
 
@@ -161,7 +181,7 @@ fn steady(args: &Args, workload: &mut Workload, swarm: &mut Swarm, pids: &[u32])
 /// Sessions opened per second, a bounded number of handshakes at a time.
 fn connect(args: &Args, hosts: &[SocketAddr], pids: &[u32]) -> io::Result<()> {
     let (before, start) = (Usage::of(pids), Instant::now());
-    let mut swarm = Swarm::new()?;
+    let mut swarm = Swarm::trusting(args.tls.as_deref())?;
     let mut ready = 0;
     while ready < args.conns {
         while swarm.conns.len() < args.conns && swarm.conns.len() - ready < HANDSHAKES_MAX {
@@ -177,30 +197,52 @@ fn connect(args: &Args, hosts: &[SocketAddr], pids: &[u32]) -> io::Result<()> {
     }
     let (seconds, after) = (start.elapsed().as_secs_f64(), Usage::of(pids));
     println!(
-        "op=connect sessions_per_s={:.0} server_cpu_us_per_session={:.1} rss_mb={:.1}",
+        "op=connect sessions_per_s={:.0} server_cpu_us_per_session={:.1} rss_mb={:.1} rss_before_mb={:.1}",
         args.conns as f64 / seconds,
         (after.cpu_seconds - before.cpu_seconds) * 1e6 / args.conns as f64,
         after.rss_bytes / 1e6,
+        before.rss_bytes / 1e6,
     );
     Ok(())
 }
 
-/// `count` nodes in directories of a thousand.
+/// `count` nodes in directories of `--children`.
 fn fill(args: &Args, count: usize, swarm: &mut Swarm, pids: &[u32]) -> io::Result<()> {
     let conns = swarm.conns.len();
-    for dir in 0..count.div_ceil(1000) {
+    for dir in 0..count.div_ceil(args.children.get()) {
         swarm.conns[dir % conns].create(&format!("{}/d{dir}", args.root), b"", 0, Instant::now());
         if dir % 500 == 499 {
             swarm.drain()?;
         }
     }
     swarm.drain()?;
-    let (before, start) = (Usage::of(pids), Instant::now());
     let data = vec![b'v'; args.size];
+    counted(args, count, swarm, pids, ErrorCode::Ok, |conn, n| {
+        conn.create(&format!("{}/d{}/n{n}", args.root, n / args.children), &data, 0, Instant::now());
+    })
+}
+
+/// Sets `count` watches, each on its own missing node, so that only the watches take memory.
+fn register(args: &Args, count: usize, swarm: &mut Swarm, pids: &[u32]) -> io::Result<()> {
+    counted(args, count, swarm, pids, ErrorCode::NoNode, |conn, n| {
+        conn.exists(&format!("{}/group-{:03}/node-{n:010}", args.root, n % 100), true, Instant::now());
+    })
+}
+
+/// Sends `count` requests that `request` makes from their numbers.
+fn counted(
+    args: &Args,
+    count: usize,
+    swarm: &mut Swarm,
+    pids: &[u32],
+    expected: ErrorCode,
+    mut request: impl FnMut(&mut Conn, usize),
+) -> io::Result<()> {
+    let (before, start) = (Usage::of(pids), Instant::now());
     let (mut next, mut done, mut errors) = (0usize, 0usize, 0u64);
-    let mut send = |conn: &mut oxkeeper_bench::conn::Conn| {
+    let mut send = |conn: &mut Conn| {
         if next < count {
-            conn.create(&format!("{}/d{}/n{next}", args.root, next / 1000), &data, 0, Instant::now());
+            request(conn, next);
             next += 1;
         }
     };
@@ -211,13 +253,14 @@ fn fill(args: &Args, count: usize, swarm: &mut Swarm, pids: &[u32]) -> io::Resul
     while done < count {
         swarm.step(Duration::from_millis(50), |conn, _, error, _| {
             done += 1;
-            errors += u64::from(error != 0);
+            errors += u64::from(error != expected.number());
             send(conn);
         })?;
     }
     let (seconds, after) = (start.elapsed().as_secs_f64(), Usage::of(pids));
     println!(
-        "op=fill nodes={count} ops={:.0} errs={errors} server_cpu_us_per_op={:.2} rss_mb={:.1} rss_before_mb={:.1}",
+        "op={} nodes={count} ops={:.0} errs={errors} server_cpu_us_per_op={:.2} rss_mb={:.1} rss_before_mb={:.1}",
+        args.op.split(':').next().unwrap_or_default(),
         count as f64 / seconds,
         (after.cpu_seconds - before.cpu_seconds) * 1e6 / count as f64,
         after.rss_bytes / 1e6,
@@ -235,7 +278,7 @@ fn watch(args: &Args, watchers: usize, swarm: &mut Swarm) -> io::Result<()> {
     }
     swarm.drain()?;
     let mut rounds = Vec::new();
-    for _ in 0..WATCH_ROUNDS {
+    for _ in 0..args.rounds.get() {
         for conn in &mut swarm.conns[1..] {
             nodes.iter().for_each(|node| conn.exists(node, true, Instant::now()));
         }
@@ -253,6 +296,6 @@ fn watch(args: &Args, watchers: usize, swarm: &mut Swarm) -> io::Result<()> {
     }
     rounds.sort_by(f64::total_cmp);
     let total = (watching * nodes.len()) as f64;
-    println!("op=watch watchers={total} notifications_per_s={:.0}", total / rounds[WATCH_ROUNDS / 2]);
+    println!("op=watch watchers={total} notifications_per_s={:.0}", total / rounds[rounds.len() / 2]);
     Ok(())
 }
