@@ -3,6 +3,7 @@
 //! Must not know why a transaction was allowed. Nothing is decided here but what the record says.
 
 use crate::change::{Applied, Change, ChangeKind};
+use crate::content::Modified;
 use crate::digest::{ContentCrc, DigestCheck};
 use crate::node::{Extension, NodeId};
 use crate::tree::{NewNode, Tree};
@@ -299,11 +300,8 @@ impl Tree {
         mtime: i64,
     ) {
         self.change(id, path, |tree| {
-            tree.replace_data(id, path, data, hint);
-            let record = tree.record_mut(id);
-            record.mtime = mtime;
-            record.mzxid = mzxid;
-            record.version = version;
+            tree.replace_data(id, path, data, hint, Some(Modified { zxid: mzxid, time: mtime }));
+            tree.record_mut(id).version = version;
         });
     }
 

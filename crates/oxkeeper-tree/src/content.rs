@@ -4,17 +4,28 @@
 //! with raw memory: a safe pair (`Box<str>`, `Option<Box<[u8]>>`) costs 32 bytes and two allocations per znode,
 //! which is a sixth of the memory of a tree with small data.
 
+use oxkeeper_types::Zxid;
 use std::alloc::{Layout, alloc, dealloc, handle_alloc_error};
 use std::ptr::{NonNull, copy_nonoverlapping};
 
 /// A data length that stands for null data, which clients can tell from empty data.
 const NULL_DATA: u32 = u32::MAX;
+/// Set in `name_word` if a [`Modified`] follows the name.
+const IS_MODIFIED: u32 = 1 << 31;
 
-/// Invariant: `ptr` is an allocation of `capacity(name_len + data length)` bytes that starts with `name_len` bytes of
-/// UTF-8 followed by the data; nobody else holds it.
+/// The last write. It is stored only if it differs from the creation, since many znodes are written once.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) struct Modified {
+    pub(crate) zxid: Zxid,
+    pub(crate) time: i64,
+}
+
+/// Invariant: `ptr` is an exclusive allocation of `self.capacity()` bytes. It holds the name as UTF-8, an unaligned
+/// [`Modified`] if flagged, and the data.
 pub(crate) struct Content {
     ptr: NonNull<u8>,
-    name_len: u32,
+    /// The name's length and [`IS_MODIFIED`].
+    name_word: u32,
     data_len: u32,
 }
 
@@ -40,36 +51,54 @@ fn allocate(capacity: usize) -> NonNull<u8> {
 }
 
 fn length(n: usize, what: &str) -> u32 {
-    u32::try_from(n).ok().filter(|n| *n != NULL_DATA).unwrap_or_else(|| panic!("{what} of {n} bytes in one znode"))
+    u32::try_from(n).ok().filter(|n| *n < IS_MODIFIED).unwrap_or_else(|| panic!("{what} of {n} bytes in one znode"))
+}
+
+fn used(name_len: usize, modified: Option<Modified>, data: Option<&[u8]>) -> usize {
+    name_len + modified.map_or(0, |_| size_of::<Modified>()) + data.map_or(0, |d| length(d.len(), "data") as usize)
 }
 
 impl Content {
-    pub(crate) fn new(name: &str, data: Option<&[u8]>) -> Content {
-        let name_len = length(name.len(), "name");
-        let data_len = data.map_or(NULL_DATA, |d| length(d.len(), "data"));
-        let bytes = data.unwrap_or_default();
-        let ptr = allocate(capacity(name.len() + bytes.len()));
-        // SAFETY: the new allocation holds at least name and data, and overlaps neither.
+    pub(crate) fn new(name: &str, modified: Option<Modified>, data: Option<&[u8]>) -> Content {
+        let name_word = length(name.len(), "name");
+        let ptr = allocate(capacity(used(name.len(), modified, data)));
+        let mut content = Content { ptr, name_word, data_len: 0 };
+        // SAFETY: the new allocation has the capacity for all three, and overlaps none.
         unsafe {
             copy_nonoverlapping(name.as_ptr(), ptr.as_ptr(), name.len());
-            copy_nonoverlapping(bytes.as_ptr(), ptr.as_ptr().add(name.len()), bytes.len());
+            content.overwrite(modified, data);
         }
-        Content { ptr, name_len, data_len }
+        content
+    }
+
+    fn name_len(&self) -> usize {
+        (self.name_word & !IS_MODIFIED) as usize
+    }
+
+    fn data_offset(&self) -> usize {
+        self.name_len() + if self.name_word & IS_MODIFIED == 0 { 0 } else { size_of::<Modified>() }
+    }
+
+    fn capacity(&self) -> usize {
+        capacity(self.data_offset() + self.data_len())
     }
 
     pub(crate) fn name(&self) -> &str {
         // SAFETY: the first `name_len` bytes were copied from a `&str` and are never changed.
-        unsafe { std::str::from_utf8_unchecked(std::slice::from_raw_parts(self.ptr.as_ptr(), self.name_len as usize)) }
+        unsafe { std::str::from_utf8_unchecked(std::slice::from_raw_parts(self.ptr.as_ptr(), self.name_len())) }
+    }
+
+    pub(crate) fn modified(&self) -> Option<Modified> {
+        // SAFETY: the flag says that one was written after the name.
+        (self.name_word & IS_MODIFIED != 0).then(|| unsafe { self.ptr.add(self.name_len()).cast().read_unaligned() })
     }
 
     pub(crate) fn data(&self) -> Option<&[u8]> {
         if self.data_len == NULL_DATA {
             return None;
         }
-        // SAFETY: `data_len` initialized bytes follow the name.
-        Some(unsafe {
-            std::slice::from_raw_parts(self.ptr.as_ptr().add(self.name_len as usize), self.data_len as usize)
-        })
+        // SAFETY: `data_len` initialized bytes start at this offset.
+        Some(unsafe { std::slice::from_raw_parts(self.ptr.as_ptr().add(self.data_offset()), self.data_len as usize) })
     }
 
     /// Bytes of data; 0 for null data.
@@ -77,37 +106,43 @@ impl Content {
         if self.data_len == NULL_DATA { 0 } else { self.data_len as usize }
     }
 
-    /// Replaces the data: in place where the allocation's size stays the same.
-    pub(crate) fn set_data(&mut self, data: Option<&[u8]>) {
-        let name_len = self.name_len as usize;
-        let bytes = data.unwrap_or_default();
-        let data_len = data.map_or(NULL_DATA, |d| length(d.len(), "data"));
-        let (old, new) = (capacity(name_len + self.data_len()), capacity(name_len + bytes.len()));
-        if old != new {
-            let ptr = allocate(new);
-            // SAFETY: both allocations hold the name; the old one was made with `old` bytes and is left here.
-            unsafe {
-                copy_nonoverlapping(self.ptr.as_ptr(), ptr.as_ptr(), name_len);
-                dealloc(self.ptr.as_ptr(), layout(old));
-            }
-            self.ptr = ptr;
+    /// Replaces all but the name: in place where the allocation's size stays the same.
+    pub(crate) fn set(&mut self, modified: Option<Modified>, data: Option<&[u8]>) {
+        if capacity(used(self.name_len(), modified, data)) == self.capacity() {
+            // SAFETY: the capacity was just checked.
+            unsafe { self.overwrite(modified, data) };
+        } else {
+            *self = Content::new(self.name(), modified, data);
         }
-        // SAFETY: the allocation now holds at least name and `bytes`; `bytes` cannot overlap what `&mut self` owns.
-        unsafe { copy_nonoverlapping(bytes.as_ptr(), self.ptr.as_ptr().add(name_len), bytes.len()) };
-        self.data_len = data_len;
+    }
+
+    /// # Safety
+    ///
+    /// The allocation must have the capacity that [`used`] leads to for the name and the arguments.
+    unsafe fn overwrite(&mut self, modified: Option<Modified>, data: Option<&[u8]>) {
+        self.name_word = (self.name_word & !IS_MODIFIED) | modified.map_or(0, |_| IS_MODIFIED);
+        self.data_len = data.map_or(NULL_DATA, |d| d.len() as u32);
+        let bytes = data.unwrap_or_default();
+        // SAFETY: both fit, and `bytes` cannot overlap what `&mut self` owns.
+        unsafe {
+            if let Some(modified) = modified {
+                self.ptr.add(self.name_len()).cast().write_unaligned(modified);
+            }
+            copy_nonoverlapping(bytes.as_ptr(), self.ptr.as_ptr().add(self.data_offset()), bytes.len());
+        }
     }
 }
 
 impl Clone for Content {
     fn clone(&self) -> Content {
-        Content::new(self.name(), self.data())
+        Content::new(self.name(), self.modified(), self.data())
     }
 }
 
 impl Drop for Content {
     fn drop(&mut self) {
         // SAFETY: allocated with this capacity, by the invariant.
-        unsafe { dealloc(self.ptr.as_ptr(), layout(capacity(self.name_len as usize + self.data_len()))) }
+        unsafe { dealloc(self.ptr.as_ptr(), layout(self.capacity())) }
     }
 }
 
@@ -117,11 +152,11 @@ mod tests {
 
     #[test]
     fn null_and_empty_data_stay_apart() {
-        let mut content = Content::new("n", None);
+        let mut content = Content::new("n", None, None);
         assert_eq!((content.name(), content.data(), content.data_len()), ("n", None, 0));
-        content.set_data(Some(b""));
+        content.set(None, Some(b""));
         assert_eq!((content.name(), content.data(), content.data_len()), ("n", Some(&b""[..]), 0));
-        content.set_data(None);
+        content.set(None, None);
         assert_eq!(content.data(), None);
     }
 
@@ -130,12 +165,14 @@ mod tests {
         let bytes: Vec<u8> = (0..200u8).collect();
         for name in ["", "a", "a name of some length"] {
             for from in [0, 1, 6, 7, 8, 9, 100, 200] {
-                for to in 0..bytes.len() {
-                    let mut content = Content::new(name, Some(&bytes[..from]));
-                    content.set_data(Some(&bytes[..to]));
+                let modified = |flag: usize| (flag != 0).then_some(Modified { zxid: Zxid(flag as i64), time: -7 });
+                for (to, flags) in (0..4 * bytes.len()).map(|n| (n / 4, n % 4)) {
+                    let mut content = Content::new(name, modified(flags & 1), Some(&bytes[..from]));
+                    content.set(modified(flags & 2), Some(&bytes[..to]));
                     assert_eq!((content.name(), content.data()), (name, Some(&bytes[..to])));
                     let copy = content.clone();
-                    content.set_data(None);
+                    assert_eq!(copy.modified(), modified(flags & 2));
+                    content.set(None, None);
                     assert_eq!((copy.name(), copy.data()), (name, Some(&bytes[..to])));
                 }
             }

@@ -11,6 +11,8 @@ use std::hash::{BuildHasher, Hasher};
 /// A million nodes are about a thousand per table, which grows in some microseconds.
 const SHARDS: usize = 1 << SHARD_BITS;
 const SHARD_BITS: u32 = 10;
+/// A smaller tree uses one table, which saves a cache miss per lookup.
+const SHARDED_NODES_MIN: usize = 12_000;
 /// Slots of a table that has any.
 const SLOTS_MIN: usize = 8;
 
@@ -94,14 +96,14 @@ pub(crate) struct Index {
     state: FixedState,
 }
 
-/// The top bits choose the table, the low ones the slot in it.
-fn shard_of(hash: u32) -> usize {
-    (hash >> (32 - SHARD_BITS)) as usize
-}
-
 impl Index {
+    /// The top bits choose the table, the low ones the slot in it.
+    fn shard_of(&self, hash: u32) -> usize {
+        (hash >> (32 - SHARD_BITS)) as usize & (self.shards.len() - 1)
+    }
+
     pub(crate) fn new(seed: u64) -> Index {
-        Index { shards: (0..SHARDS).map(|_| Shard::default()).collect(), state: FixedState::with_seed(seed) }
+        Index { shards: Box::new([Shard::default()]), state: FixedState::with_seed(seed) }
     }
 
     pub(crate) fn hash(&self, parent: NodeId, name: &str) -> u32 {
@@ -113,7 +115,7 @@ impl Index {
     }
 
     pub(crate) fn find(&self, nodes: &Slab<Record>, parent: NodeId, name: &str, hash: u32) -> Option<NodeId> {
-        let shard = &self.shards[shard_of(hash)];
+        let shard = &self.shards[self.shard_of(hash)];
         if shard.used == 0 {
             return None;
         }
@@ -135,11 +137,18 @@ impl Index {
 
     /// Adds a node that is not yet here, under the hash of its parent and name.
     pub(crate) fn insert(&mut self, hash: u32, id: NodeId) {
-        self.shards[shard_of(hash)].insert(Entry { hash, id });
+        if let [only] = &mut *self.shards
+            && only.used >= SHARDED_NODES_MIN
+        {
+            let entries = std::mem::take(&mut only.slots);
+            self.shards = (0..SHARDS).map(|_| Shard::default()).collect();
+            entries.iter().filter(|entry| entry.id != NodeId::NONE).for_each(|entry| self.insert(entry.hash, entry.id));
+        }
+        self.shards[self.shard_of(hash)].insert(Entry { hash, id });
     }
 
     pub(crate) fn remove(&mut self, hash: u32, id: NodeId) {
-        assert!(self.shards[shard_of(hash)].remove(hash, id), "node {id:?} is not in the index under {hash:x}");
+        assert!(self.shards[self.shard_of(hash)].remove(hash, id), "node {id:?} is not in the index under {hash:x}");
     }
 }
 
@@ -147,6 +156,16 @@ impl Index {
 mod tests {
     use super::*;
     use std::collections::BTreeMap;
+
+    #[test]
+    fn every_entry_survives_the_split_into_shards() {
+        let mut index = Index::new(1);
+        let ids = (0..2 * SHARDED_NODES_MIN as u32).map(NodeId);
+        ids.clone().for_each(|id| index.insert(index.hash(id, "n"), id));
+        assert_eq!(index.shards.len(), SHARDS);
+        ids.for_each(|id| index.remove(index.hash(id, "n"), id));
+        assert!(index.shards.iter().all(|shard| shard.used == 0));
+    }
 
     #[test]
     fn entries_stay_findable_while_neighbours_come_and_go() {

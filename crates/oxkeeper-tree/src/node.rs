@@ -1,4 +1,4 @@
-//! How one znode lies in memory: 80 bytes, plus name and data, plus an extension for what few znodes have.
+//! How one znode lies in memory: 64 bytes, plus name and data, plus an extension for what few znodes have.
 //!
 //! Owns the layout. Must not know how nodes are found or changed.
 
@@ -23,9 +23,7 @@ pub(crate) struct AclIndex(pub(crate) u32);
 /// A node. `parent` and the name never change while it lives, which images rely on.
 pub(crate) struct Record {
     pub(crate) czxid: Zxid,
-    pub(crate) mzxid: Zxid,
     pub(crate) ctime: i64,
-    pub(crate) mtime: i64,
     pub(crate) content: Content,
     pub(crate) parent: NodeId,
     /// Siblings form a ring in order of creation; the parent knows the first.
@@ -42,7 +40,7 @@ pub(crate) struct Record {
 
 pub(crate) const NO_EXTENSION: u32 = u32::MAX;
 
-const _: () = assert!(Slab::<Record>::SLOT_BYTES == 80, "every byte here is a megabyte per million znodes");
+const _: () = assert!(Slab::<Record>::SLOT_BYTES == 64, "every byte here is a megabyte per million znodes");
 
 /// What a node has that ever had children, an owner or a changed ACL.
 pub(crate) struct Extension {

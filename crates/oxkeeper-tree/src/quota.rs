@@ -263,7 +263,7 @@ impl Tree {
 
     fn write_usage(&mut self, id: NodeId, stats_path: &str, usage: &StatsTrack) {
         let text = usage.to_string();
-        self.change(id, stats_path, |tree| tree.replace_data(id, stats_path, Some(text.as_bytes()), None));
+        self.change(id, stats_path, |tree| tree.replace_data(id, stats_path, Some(text.as_bytes()), None, None));
     }
 
     /// Finds the quotas in the tree and counts their usage anew; after loading (reference `setupQuota`).

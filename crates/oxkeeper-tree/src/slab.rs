@@ -2,9 +2,9 @@
 //!
 //! Must not know what it stores.
 
-/// Slots per chunk. A tree with few nodes pays one chunk.
+/// Slots per chunk. Larger chunks leave more of the allocator's pages unused.
 const CHUNK: usize = 1 << CHUNK_BITS;
-const CHUNK_BITS: u32 = 10;
+const CHUNK_BITS: u32 = 8;
 const NONE: u32 = u32::MAX;
 
 enum Slot<T> {

@@ -4,6 +4,7 @@
 //! Must not know transactions (that is `apply`).
 
 use crate::acl_cache::{AclCache, OPEN};
+use crate::content::{Content, Modified};
 use crate::digest::{self, ContentCrc, DigestState};
 use crate::ephemeral::Owned;
 use crate::image::Image;
@@ -150,10 +151,13 @@ impl Tree {
             return Some(NodeId::ROOT);
         }
         let mut at = NodeId::ROOT;
-        for name in path.strip_prefix('/')?.split('/') {
-            at = self.child(at, name)?;
+        let mut rest = path.strip_prefix('/')?;
+        // Names are short, so a plain scan beats `split`.
+        while let Some(slash) = rest.bytes().position(|byte| byte == b'/') {
+            at = self.child(at, &rest[..slash])?;
+            rest = &rest[slash + 1..];
         }
-        Some(at)
+        self.child(at, rest)
     }
 
     pub(crate) fn child(&self, parent: NodeId, name: &str) -> Option<NodeId> {
@@ -178,11 +182,12 @@ impl Tree {
             Some(e) => (e.pzxid, e.owner, e.cversion, e.aversion),
             None => (node.czxid, 0, 0, 0),
         };
+        let modified = node.content.modified().unwrap_or(Modified { zxid: node.czxid, time: node.ctime });
         StatPersisted {
             czxid: node.czxid,
-            mzxid: node.mzxid,
+            mzxid: modified.zxid,
             ctime: node.ctime,
-            mtime: node.mtime,
+            mtime: modified.time,
             version: node.version,
             cversion,
             aversion,
@@ -253,12 +258,19 @@ impl Tree {
         }
     }
 
-    /// Puts other data into a node. Goes inside [`Tree::change`].
-    pub(crate) fn replace_data(&mut self, id: NodeId, path: &str, data: Option<&[u8]>, crc: Option<ContentCrc>) {
+    /// Replaces the data, and mzxid and mtime if given. Goes inside [`Tree::change`].
+    pub(crate) fn replace_data(
+        &mut self,
+        id: NodeId,
+        path: &str,
+        data: Option<&[u8]>,
+        crc: Option<ContentCrc>,
+        modified: Option<Modified>,
+    ) {
         let covered = self.covers(path);
         let node = self.nodes.get_mut(id.0);
         let before = node.content.data_len();
-        node.content.set_data(data);
+        node.content.set(modified.or(node.content.modified()), data);
         if covered {
             node.content_crc = known_or_computed(crc, path, data).0;
         }
@@ -270,12 +282,12 @@ impl Tree {
         let stat = &new.stat;
         let content_crc =
             if self.covers(new.path) { known_or_computed(new.crc, new.path, new.data) } else { ContentCrc(0) };
+        let modified = Some(Modified { zxid: stat.mzxid, time: stat.mtime })
+            .filter(|m| (m.zxid, m.time) != (stat.czxid, stat.ctime));
         let id = NodeId(self.nodes.insert(Record {
             czxid: stat.czxid,
-            mzxid: stat.mzxid,
             ctime: stat.ctime,
-            mtime: stat.mtime,
-            content: crate::content::Content::new(new.name, new.data),
+            content: Content::new(new.name, modified, new.data),
             parent: new.parent,
             next: NodeId::NONE,
             prev: NodeId::NONE,

@@ -104,7 +104,9 @@ pub fn join(parent: &str, name: &str) -> String {
 
 /// The first component, which metrics group by: `/zookeeper` and the root stay what they are.
 pub fn top_namespace(path: &str) -> Option<&str> {
-    path.strip_prefix('/')?.split('/').next().filter(|n| !n.is_empty())
+    let rest = path.strip_prefix('/')?;
+    let end = rest.bytes().position(|byte| byte == b'/').unwrap_or(rest.len());
+    (end > 0).then(|| &rest[..end])
 }
 
 /// The length of a text as Java counts it, in units of UTF-16.
