@@ -159,7 +159,8 @@ impl Paths {
         if self.table.capacity() > 4096 && self.table.len() * 8 < self.table.capacity() {
             self.table.shrink_to(self.table.len() * 2, |key| key.hash.spread());
         }
-        if self.hole_bytes > HOLE_BYTES_MIN && self.hole_bytes > self.bytes.len() / 4 {
+        // Compaction visits free entries too, so the holes must pay for those as well.
+        if self.hole_bytes > HOLE_BYTES_MIN.max(self.entries.len()) && self.hole_bytes > self.bytes.len() / 4 {
             let mut bytes = String::with_capacity(self.bytes.len() - self.hole_bytes);
             for entry in self.entries.iter_mut().filter(|entry| entry.length != FREE) {
                 let start = bytes.len() as u64;

@@ -136,7 +136,10 @@ impl WatchTable {
     /// Forgets a connection with all its watches. Nothing happens when it is not open.
     pub fn close(&mut self, conn: ConnId) {
         let Some(slot) = self.slots.remove(&conn) else { return };
-        for path in std::mem::take(&mut self.conn(slot).paths) {
+        let mut paths: Vec<PathId> = std::mem::take(&mut self.conn(slot).paths).into_iter().collect();
+        // Memory order saves most cache misses.
+        paths.sort_unstable_by_key(|path| path.0);
+        for path in paths {
             let before = self.modes(slot, path);
             self.counts.data -= before.any(Modes::DATA) as usize;
             self.counts.child -= before.any(Modes::CHILD) as usize;
