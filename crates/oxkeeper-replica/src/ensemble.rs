@@ -184,7 +184,9 @@ impl Replica {
             Output::Persist(request) => out.persist.push(request),
             Output::Proposed { zxid, txn } => self.on_proposed(zxid, &txn, out),
             Output::Commit { through } => {
-                self.flight.asked_by(through).for_each(|link| out.hears_last(link));
+                if self.peers().is_leading() {
+                    self.flight.asked_by(through).for_each(|link| out.hears_last(link));
+                }
                 self.flight.release(through);
                 self.send_syncs(through, out);
             }

@@ -79,14 +79,12 @@ pub struct Forwarded {
 }
 
 impl Forwarded {
-    pub(super) fn to_bytes(&self) -> Vec<u8> {
-        let mut out = Vec::with_capacity(16 + self.body.len());
-        let mut w = Writer::new(&mut out);
+    pub(super) fn write(&self, out: &mut Vec<u8>) {
+        let mut w = Writer::new(out);
         w.long(self.session.0);
         w.int(self.xid.0);
         w.int(self.op);
         out.extend_from_slice(&self.body);
-        out
     }
     pub(super) fn read(data: &Bytes) -> Result<Forwarded, DecodeError> {
         let mut r = Reader::unbounded(data);

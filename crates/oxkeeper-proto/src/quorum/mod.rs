@@ -130,10 +130,15 @@ impl Packet {
     /// Appends the packet as it stands in the stream.
     pub fn write(&self, out: &mut Vec<u8>) {
         let mut w = Writer::new(out);
-        let mut plain = |kind: i32, zxid: Zxid, data: Option<&[u8]>| write_packet(&mut w, kind, zxid, data, None);
+        let mut plain = |kind: i32, zxid: Zxid, data: Option<&[u8]>| write_packet(&mut w, kind, zxid, data);
         match self {
             Packet::Request { request, auth } => {
-                write_packet(&mut w, REQUEST, Zxid::NONE, Some(&request.to_bytes()), Some(auth));
+                w.int(REQUEST);
+                w.long(Zxid::NONE.0);
+                crate::frame::append(out, |data| request.write(data));
+                let mut w = Writer::new(out);
+                w.count(auth.len());
+                auth.iter().for_each(|id| w.id(id));
             }
             Packet::Proposal { zxid, txn } => plain(PROPOSAL, *zxid, Some(txn)),
             Packet::Ack { zxid } => plain(ACK, *zxid, None),
@@ -173,17 +178,12 @@ impl Packet {
     }
 }
 
-fn write_packet(w: &mut Writer, kind: i32, zxid: Zxid, data: Option<&[u8]>, auth: Option<&[Id]>) {
+fn write_packet(w: &mut Writer, kind: i32, zxid: Zxid, data: Option<&[u8]>) {
     w.int(kind);
     w.long(zxid.0);
     w.buffer(data);
-    match auth {
-        None => w.int(-1),
-        Some(ids) => {
-            w.count(ids.len());
-            ids.iter().for_each(|id| w.id(id));
-        }
-    }
+    // Only a REQUEST has identities.
+    w.int(-1);
 }
 
 /// What stands at the front of a learner stream.
@@ -224,7 +224,8 @@ fn read_whole(r: &mut Reader, stream: &Bytes) -> Result<Packet, DecodeError> {
 }
 
 fn decode(kind: i32, zxid: Zxid, data: Option<Bytes>, auth: Vec<Id>) -> Result<Packet, DecodeError> {
-    let body = data.clone().unwrap_or_default();
+    let has_data = data.is_some();
+    let body = data.unwrap_or_default();
     let mut r = Reader::unbounded(&body);
     Ok(match kind {
         REQUEST => Packet::Request { request: Forwarded::read(&body)?, auth: auth.into() },
@@ -232,7 +233,7 @@ fn decode(kind: i32, zxid: Zxid, data: Option<Bytes>, auth: Vec<Id>) -> Result<P
         ACK => Packet::Ack { zxid },
         COMMIT => Packet::Commit { zxid },
         PING => {
-            let touched = data.as_ref().map(|_| SessionTouch::read_all(&mut r)).transpose()?;
+            let touched = has_data.then(|| SessionTouch::read_all(&mut r)).transpose()?;
             Packet::Ping { zxid, touched }
         }
         REVALIDATE => Packet::Revalidate(Revalidate::read(&mut r)?),
@@ -240,7 +241,7 @@ fn decode(kind: i32, zxid: Zxid, data: Option<Bytes>, auth: Vec<Id>) -> Result<P
         INFORM => Packet::Inform { zxid, txn: body },
         COMMITANDACTIVATE => Packet::CommitAndActivate { zxid, leader: ServerId(r.long()?) },
         NEWLEADER => {
-            let config = data.map(|d| String::from_utf8_lossy(&d).into_owned());
+            let config = has_data.then(|| String::from_utf8_lossy(&body).into_owned());
             Packet::NewLeader { epoch: zxid.epoch(), config }
         }
         FOLLOWERINFO => Packet::FollowerInfo { accepted_epoch: zxid.epoch(), info: LearnerInfo::read(&mut r)? },

@@ -11,7 +11,7 @@ use super::shared::PeerShared;
 use super::snapshot_receiver::SnapshotReceiver;
 use crate::shared::core_queue::{CoreEvent, Inlet, to_core};
 use crate::util::lock::lock;
-use bytes::{Bytes, BytesMut};
+use bytes::{Buf, Bytes, BytesMut};
 use oxkeeper_machine::net::TcpStream;
 use oxkeeper_machine::sync::atomic::AtomicBool;
 use oxkeeper_machine::sync::atomic::Ordering::{Acquire, Release};
@@ -21,8 +21,9 @@ use oxkeeper_proto::quorum::{Packet, PacketRead, read};
 use oxkeeper_zab::Input;
 use std::io::{self, ErrorKind};
 
-/// What one read may take.
-const READ_BYTES: usize = 64 << 10;
+/// The read buffer grows between these sizes whenever a read fills it, so that a batch arrives in one piece.
+const READ_BYTES_MIN: usize = 16 << 10;
+const READ_BYTES_MAX: usize = 256 << 10;
 /// Between two looks at a disk that has to catch up.
 const DISK_PAUSE: Duration = Duration::from_millis(5);
 /// Where the length of a packet's data stands: behind type and zxid.
@@ -142,12 +143,15 @@ struct Cutter {
 impl Cutter {
     fn take(&mut self, shared: &PeerShared, link: &PeerLink, waits: bool) -> Result<usize, String> {
         let mut chunk = std::mem::take(&mut self.chunk);
-        chunk.resize(READ_BYTES, 0);
+        chunk.resize(chunk.len().max(READ_BYTES_MIN), 0);
         let taken = match link.socket.receive(&mut chunk[..], waits) {
             Ok(0) => Err("closed by the peer".into()),
             Ok(n) => {
                 let cut = self.cut(shared, link, &chunk[..n]).and_then(|()| self.watch(shared, &link.socket));
                 shared.core.leave_when_room(&mut self.events);
+                if n == chunk.len() {
+                    chunk.resize((4 * n).min(READ_BYTES_MAX), 0);
+                }
                 cut.map(|()| n)
             }
             Err(error) if error.kind() == ErrorKind::Interrupted => Ok(0),
@@ -205,19 +209,20 @@ impl Cutter {
 
     /// Cuts whole packets off the front, up to one that announces a snapshot stream.
     fn take_packets(&mut self, shared: &PeerShared, link: &PeerLink, stream: &Bytes) -> Result<usize, String> {
-        let mut at = 0;
-        while at < stream.len() {
-            let read = read(&stream.slice(at..), shared.options.packet_bytes_max);
+        let mut rest = stream.clone();
+        while !rest.is_empty() {
+            let read = read(&rest, shared.options.packet_bytes_max);
             match read.map_err(|fault| format!("malformed packet: {fault}"))? {
                 PacketRead::Partial => break,
                 PacketRead::Whole { packet, consumed } => {
-                    at += consumed;
+                    rest.advance(consumed);
                     note(link, &packet);
                     link.stats.on_receive(&packet);
                     let snap = match packet {
                         Packet::Snap { zxid } if link.side != Side::Leader => Some(zxid),
                         _ => None,
                     };
+                    self.events.pop_if(|previous| supersedes(&packet, previous));
                     self.events.push(to_core(Input::Packet { link: link.id, packet }));
                     if let Some(zxid) = snap {
                         self.snapshot = Some(SnapshotReceiver::begin(&shared.server, link.address, zxid)?);
@@ -226,7 +231,7 @@ impl Cutter {
                 }
             }
         }
-        Ok(at)
+        Ok(stream.len() - rest.len())
     }
 
     /// Takes bytes of the snapshot stream; answers how many belonged to it.
@@ -243,6 +248,16 @@ impl Cutter {
     }
 }
 
+/// ACKs of proposals are cumulative, so the core needs only the last of a consecutive run.
+fn supersedes(packet: &Packet, previous: &CoreEvent) -> bool {
+    let CoreEvent::Input(oxkeeper_replica::Input::Peer(Input::Packet { packet: previous, .. })) = previous else {
+        return false;
+    };
+    let (Packet::Ack { zxid: earlier }, Packet::Ack { zxid }) = (previous, packet) else { return false };
+    // Counter 0 acknowledges NEWLEADER or UPTODATE.
+    earlier.counter() != 0 && earlier.next() == Some(*zxid)
+}
+
 /// Names the link after the learner that introduces itself.
 fn note(link: &PeerLink, packet: &Packet) {
     if let Packet::FollowerInfo { info, .. } | Packet::ObserverInfo { info, .. } = packet {
@@ -257,4 +272,22 @@ fn wanted(start: &[u8]) -> usize {
     let Some(length) = start.get(LENGTH_AT..LENGTH_AT + 4) else { return LENGTH_AT + 4 };
     let data = i32::from_be_bytes(length.try_into().expect("4 bytes")).max(0);
     LENGTH_AT + 4 + data as usize + 4
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use oxkeeper_types::Zxid;
+    use oxkeeper_zab::LinkId;
+
+    #[test]
+    fn only_the_ack_of_the_next_proposal_supersedes_an_ack() {
+        let ack = |zxid| Packet::Ack { zxid: Zxid(zxid) };
+        let follows = |packet, next| supersedes(&ack(next), &to_core(Input::Packet { link: LinkId(1), packet }));
+        assert!(follows(ack(0x1_0000_0001), 0x1_0000_0002));
+        assert!(!follows(ack(0x1_0000_0000), 0x1_0000_0001), "NEWLEADER");
+        assert!(!follows(ack(0x1_ffff_ffff), 0x2_0000_0000), "the next NEWLEADER");
+        assert!(!follows(ack(0x1_0000_0002), 0x1_0000_0001));
+        assert!(!follows(Packet::Commit { zxid: Zxid(1) }, 2));
+    }
 }

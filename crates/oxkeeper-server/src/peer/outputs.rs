@@ -119,17 +119,22 @@ impl Peers {
 
     /// In order; what goes to one link goes out at once at the end, and to the `last` ones after all others.
     pub fn carry_out(&mut self, outputs: &mut Vec<PeerOutput>, last: &[LinkId]) {
-        for output in outputs.drain(..) {
+        let mut outputs = outputs.drain(..).peekable();
+        while let Some(output) = outputs.next() {
             match output {
                 PeerOutput::Notify { to, notification } => drop(self.frames.insert(to, frame(&notification))),
                 PeerOutput::Ask { to, notification } => drop(self.questions.insert(to, frame(&notification))),
                 PeerOutput::DialLeader { leader } => self.dial(leader),
-                PeerOutput::Send { link, packet } => {
-                    if let Some(open) = lock(&self.shared.links).get(&link) {
-                        open.put(&packet);
-                    }
-                    if self.touched.last() != Some(&link) {
-                        self.touched.push(link);
+                PeerOutput::Send { .. } => {
+                    let (links, mut next) = (lock(&self.shared.links), Some(output));
+                    while let Some(PeerOutput::Send { link, packet }) = next {
+                        if let Some(open) = links.get(&link) {
+                            open.put(&packet);
+                        }
+                        if !self.touched.contains(&link) {
+                            self.touched.push(link);
+                        }
+                        next = outputs.next_if(|output| matches!(output, PeerOutput::Send { .. }));
                     }
                 }
                 PeerOutput::CloseLink { link, why } => {
@@ -180,7 +185,6 @@ impl Peers {
     fn flush(&mut self, last: &[LinkId]) {
         if !self.touched.is_empty() {
             self.touched.sort_unstable_by_key(|link| (last.contains(link), *link));
-            self.touched.dedup();
             let links = lock(&self.shared.links);
             for link in self.touched.drain(..).filter_map(|link| links.get(&link)) {
                 link.flush();

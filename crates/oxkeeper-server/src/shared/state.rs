@@ -127,7 +127,9 @@ impl<N> Outbox<N> {
         fill(&mut waiting);
         // Relaxed would do for the reads: the read lock orders them after stores made under the write lock.
         // Outside the write lock (a refused handshake, a command's output) the thread is told and comes again.
-        !self.any.swap(true, Ordering::Release)
+        let was_empty = !self.any.load(Ordering::Relaxed);
+        self.any.store(true, Ordering::Release);
+        was_empty
     }
 
     /// Moves the bytes behind `out`, and gives the rest.
@@ -137,7 +139,7 @@ impl<N> Outbox<N> {
         }
         let mut waiting = self.lock();
         self.any.store(false, Ordering::Relaxed);
-        if out.is_empty() && waiting.bytes.len() > KEPT_BYTES_MAX {
+        if out.is_empty() && waiting.bytes.len() > out.capacity().max(KEPT_BYTES_MAX) {
             std::mem::swap(out, &mut waiting.bytes);
             waiting.bytes = Vec::new();
         } else {
