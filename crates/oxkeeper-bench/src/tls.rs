@@ -14,7 +14,9 @@ pub fn config(ca: &Path) -> io::Result<Arc<ClientConfig>> {
     let certificate = certificate.map_err(|error| io::Error::other(format!("--tls {}: {error}", ca.display())))?;
     let mut roots = RootCertStore::empty();
     roots.add(certificate).map_err(io::Error::other)?;
-    let mut config = ClientConfig::builder().with_root_certificates(roots).with_no_client_auth();
+    let builder = ClientConfig::builder_with_provider(oxkeeper_tls::default_provider().into());
+    let builder = builder.with_safe_default_protocol_versions().map_err(io::Error::other)?;
+    let mut config = builder.with_root_certificates(roots).with_no_client_auth();
     config.resumption = Resumption::disabled();
     Ok(Arc::new(config))
 }
