@@ -6,6 +6,7 @@
 import axe from "axe-core";
 import assert from "node:assert/strict";
 import { execSync } from "node:child_process";
+import { readFileSync } from "node:fs";
 import { basename } from "node:path";
 import { after, afterEach, test } from "node:test";
 import { chromium } from "playwright-core";
@@ -13,7 +14,7 @@ import { CONFIG, SETTINGS, populate, underLoad } from "./sample.js";
 import { OXKEEPER, PATIENCE_MS, ROOT, ZOOKEEPER, certificate, mode, start, stopAll, until } from "./servers.js";
 
 const { UPDATE_DOCS, CONSOLE_FROM_DISK, TEST_FULL } = process.env;
-const DESKTOP = { width: 1360, height: 860 };
+const DESKTOP = { width: 1360, height: 808 };
 const hasJava = TEST_FULL === "yes" || UPDATE_DOCS;
 
 const settings = { "admin.console.writable": true, "admin.portUnification": true, ...certificate(90).stores };
@@ -25,10 +26,18 @@ const [client] = clients;
 
 const executablePath = String(execSync('command -v "${CHROMIUM:-chromium}"')).trim();
 const browser = await chromium.launch({ executablePath, args: ["--disable-gpu", "--disable-quic"] });
-const page = await browser.newPage({ viewport: DESKTOP, baseURL: home.url, locale: "en-GB", timezoneId: "UTC", reducedMotion: "reduce" });
+const page = await browser.newPage({
+  viewport: DESKTOP,
+  baseURL: home.url,
+  locale: "en-GB",
+  timezoneId: "UTC",
+  reducedMotion: "reduce",
+});
 page.setDefaultTimeout(PATIENCE_MS);
 if (CONSOLE_FROM_DISK) {
-  await page.route("**/ui/assets/*", (route) => route.fulfill({ path: `${ROOT}/crates/oxkeeper-server/console/${basename(route.request().url())}` }));
+  await page.route("**/ui/assets/*", (route) =>
+    route.fulfill({ path: `${ROOT}/crates/oxkeeper-server/console/${basename(route.request().url())}` }),
+  );
 }
 
 const faults = [];
@@ -67,9 +76,12 @@ async function logIn(user, password = `${user}-password`) {
 async function inspect(name) {
   await page.screenshot({ path: `${ROOT}/target/console/${name}.png` });
   if (await page.evaluate(() => !window.axe)) await page.evaluate(axe.source);
-  const violations = await page.evaluate(async () => (await window.axe.run({ resultTypes: ["violations"], preload: false })).violations);
+  const violations = await page.evaluate(
+    async () => (await window.axe.run({ resultTypes: ["violations"], preload: false })).violations,
+  );
   faults.push(...violations.map(({ id, nodes }) => `${name}: ${id}: ${nodes[0].html} ${nodes[0].failureSummary}`));
-  if (await page.evaluate(() => document.documentElement.scrollWidth > innerWidth)) faults.push(`${name} is wider than the window`);
+  if (await page.evaluate(() => document.documentElement.scrollWidth > innerWidth))
+    faults.push(`${name} is wider than the window`);
 }
 
 async function inspectBothLayouts(name) {
@@ -81,7 +93,8 @@ async function inspectBothLayouts(name) {
   await page.setViewportSize(DESKTOP);
 }
 
-const publish = (name) => UPDATE_DOCS && page.screenshot({ path: `${ROOT}/docs/pictures/console-${name}.png` });
+const publish = (name, subject = page) =>
+  UPDATE_DOCS && subject.screenshot({ path: `${ROOT}/docs/pictures/console-${name}.png` });
 
 test("the ensemble page shows roles, versions, certificates and live plots", async () => {
   await underLoad(clients, async () => {
@@ -127,6 +140,8 @@ test("a node shows its data in three formats, with stat, ACL and quota", async (
   assert.equal(await page.evaluate(() => getComputedStyle(document.body).colorScheme), "dark");
   await publish("tree");
   await press("Switch between light and dark");
+  const [download] = await Promise.all([page.waitForEvent("download"), press("Download")]);
+  assert.deepEqual(readFileSync(await download.path()), await client.get(CONFIG));
   await press("Hex");
   await see("7b 0a 20 20");
   await follow("schema-version");
@@ -142,7 +157,11 @@ test("children come in pages, and changes appear by themselves", async () => {
   await press("Previous");
   await see("job-1000");
   await open("/jobs/job-1234");
-  await see("job-1234", region("Children"));
+  await see("job-1234", region("Children of jobs"));
+  await page.getByLabel("Search in /jobs").fill("job-");
+  await page.keyboard.press("Enter");
+  await press("Find more");
+  await see(/^2\d\d matches/);
   await open("/kafka");
   await client.create("/kafka/controller");
   await client.set("/kafka", "fresh");
@@ -209,12 +228,26 @@ test("an edit conflict loses neither text", async () => {
   for (const key of ["Escape", "Escape"]) await page.keyboard.press(key);
   assert.deepEqual([await draft.inputValue(), String(await client.get(CONFIG))], [json(mine), json(theirs)]);
   await inspectBothLayouts("conflict");
-  await publish("conflict");
+  await publish("conflict", dialog);
   await draft.fill(json({ ...mine, ...theirs }));
   await press("Review changes");
   await press("Save");
   await dialog.waitFor({ state: "detached" });
   assert.equal(String(await client.get(CONFIG)), json({ ...mine, ...theirs }));
+});
+
+test("large data is shown in part, and binary data is edited as hex", async () => {
+  await client.create("/scratch/blob", Buffer.alloc(1_000_000));
+  await open("/scratch/blob");
+  await see("The first 64 KiB of 977 KiB");
+  await client.set("/scratch/blob", Buffer.of(0, 255));
+  await see("00 ff", region("Data"));
+  await press("Edit data");
+  await draft.fill("00 fe 0d");
+  await press("Review changes");
+  await press("Save");
+  await dialog.waitFor({ state: "detached" });
+  assert.deepEqual(await client.get("/scratch/blob"), Buffer.of(0, 254, 13));
 });
 
 test("markup in names and data stays text, and such a node has a URL", async () => {

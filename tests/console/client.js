@@ -57,6 +57,5 @@ export async function openClient(server, user) {
     watch: (path) => call(106, path, 0),
     set: (path, data) => call(5, path, data, -1),
     setAcl: (path, acl) => call(7, path, acl.length, acl, -1),
-    sync: () => call(9, "/"),
   };
 }

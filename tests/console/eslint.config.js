@@ -1,6 +1,9 @@
 import js from "@eslint/js";
 
-const markupSinks = ["innerHTML", "outerHTML", "insertAdjacentHTML"].map((property) => ({ property, message: "Build elements with h()." }));
+const markupSinks = ["innerHTML", "outerHTML", "insertAdjacentHTML"].map((property) => ({
+  property,
+  message: "Build elements with h().",
+}));
 
 export default [
   js.configs.recommended,

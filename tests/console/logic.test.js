@@ -9,7 +9,14 @@ import { printable } from "../../crates/oxkeeper-server/console/format.js";
 import { health, monitor } from "../../crates/oxkeeper-server/console/health.js";
 
 test("the editor keeps every byte", () => {
-  const cases = [["a\nb", /text$/], ["\ufeffé", /text$/], ["a\r\nb", /CRLF/], ["a\r\nb\n", /hex/], ["a\r", /hex/], [[255, 0], /hex/]];
+  const cases = [
+    ["a\nb", /text$/],
+    ["\ufeffé", /text$/],
+    ["a\r\nb", /CRLF/],
+    ["a\r\nb\n", /hex/],
+    ["a\r", /hex/],
+    [[255, 0], /hex/],
+  ];
   for (const [value, name] of cases) {
     const bytes = new Uint8Array(Buffer.from(value));
     const codec = codecFor(bytes);
@@ -33,7 +40,10 @@ test("a diff contains both texts and keeps common lines", () => {
     const without = (dropped) => diff(before, after).flatMap(({ sign, lines }) => (sign === dropped ? [] : lines));
     assert.deepEqual([without("+").join("\n"), without("-").join("\n")], [before, after]);
   }
-  assert.deepEqual(diff("a\nb\nc", "x\nb\ny").map(({ sign }) => sign), ["-", "+", " ", "-", "+"]);
+  assert.deepEqual(
+    diff("a\nb\nc", "x\nb\ny").map(({ sign }) => sign),
+    ["-", "+", " ", "-", "+"],
+  );
 });
 
 test("rates and quantiles cover one interval, and skip a new epoch", () => {

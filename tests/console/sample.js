@@ -10,7 +10,8 @@ export const SETTINGS = { database: { host: "orders-db.internal", poolSize: 32 }
 export async function populate(servers) {
   const clients = await Promise.all([...servers, ...servers].map((server) => openClient(server, "app")));
   const [client] = clients;
-  const directories = "/kafka /kafka/brokers /jobs /scratch /services /services/checkout /services/checkout/instances /services/checkout/locks";
+  const directories =
+    "/kafka /kafka/brokers /jobs /scratch /services /services/checkout /services/checkout/instances /services/checkout/locks";
   for (const path of directories.split(" ")) await client.create(path);
   await client.create(CONFIG, JSON.stringify(SETTINGS, null, 2), [anyone(READ), only("app")]);
   await client.create("/services/checkout/credentials", "secret", [only("vault")]);
@@ -23,7 +24,10 @@ export async function populate(servers) {
   await client.create("/zookeeper/quota/services/zookeeper_limits", "count=50,bytes=4096");
   await client.create("/zookeeper/quota/services/zookeeper_stats", "count=0,bytes=0");
   for (const [index, other] of clients.entries()) {
-    await other.createEphemeral(`/services/checkout/instances/checkout-${index}`, `{"address":"10.0.4.${11 + index}","port":8443}`);
+    await other.createEphemeral(
+      `/services/checkout/instances/checkout-${index}`,
+      `{"address":"10.0.4.${11 + index}","port":8443}`,
+    );
     await other.watch(CONFIG);
   }
   await client.setAcl("/", [anyone(READ), only("app")]);

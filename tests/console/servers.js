@@ -32,27 +32,53 @@ export async function until(condition) {
 /** A self-signed certificate for 127.0.0.1 with its key, and the settings that use it for both stores. */
 export function certificate(days) {
   const path = `${WORK}/${days}-days.pem`;
-  const options = "-newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=operator -addext subjectAltName=IP:127.0.0.1 -keyout -";
+  const options =
+    "-newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=operator -addext subjectAltName=IP:127.0.0.1 -keyout -";
   const pem = execFileSync("openssl", `req -x509 -days ${days} ${options}`.split(" "), { stdio: "pipe" });
   writeFileSync(path, pem);
-  const stores = ["ssl", "ssl.quorum"].flatMap((prefix) => ["keyStore", "trustStore"].map((store) => [`${prefix}.${store}.location`, path]));
+  const stores = ["ssl", "ssl.quorum"].flatMap((prefix) =>
+    ["keyStore", "trustStore"].map((store) => [`${prefix}.${store}.location`, path]),
+  );
   return { pem, stores: Object.fromEntries(stores) };
 }
 
-/** One server for each command. A setting may be a function of the server; null removes it. */
+/** One server for each command. A setting may be a function of the server and all servers; null removes it. */
 export async function start(settings = {}, commands = [OXKEEPER]) {
-  const ports = String(execFileSync(`${ROOT}/tests/manual/free-ports`, [String(5 * commands.length)])).split("\n").map(Number);
+  const ports = String(execFileSync(`${ROOT}/tests/manual/free-ports`, [String(5 * commands.length)]))
+    .split("\n")
+    .map(Number);
   const servers = commands.map((command, index) => {
     const [port, adminPort, securePort, ...peerPorts] = ports.slice(5 * index, 5 * index + 5);
     const dir = `${WORK}/${port}`;
-    return { id: index + 1, command, dir, port, adminPort, securePort, peerPorts, url: `http://127.0.0.1:${adminPort}` };
+    return {
+      id: index + 1,
+      command,
+      dir,
+      port,
+      adminPort,
+      securePort,
+      peerPorts,
+      url: `http://127.0.0.1:${adminPort}`,
+    };
   });
-  const members = servers.map(({ id, peerPorts, port }) => [`server.${id}`, `127.0.0.1:${peerPorts.join(":")};127.0.0.1:${port}`]);
+  const members = servers.map(({ id, peerPorts, port }) => [
+    `server.${id}`,
+    `127.0.0.1:${peerPorts.join(":")};127.0.0.1:${port}`,
+  ]);
   for (const server of servers) {
     const { dir, command } = server;
     const all = {
-      ...{ tickTime: 2000, initLimit: 10, syncLimit: 10, dataDir: `${dir}/data`, preAllocSize: 1024, "4lw.commands.whitelist": "*" },
-      ...(servers.length > 1 ? Object.fromEntries(members) : { clientPort: server.port, clientPortAddress: "127.0.0.1" }),
+      ...{
+        tickTime: 2000,
+        initLimit: 10,
+        syncLimit: 10,
+        dataDir: `${dir}/data`,
+        preAllocSize: 1024,
+        "4lw.commands.whitelist": "*",
+      },
+      ...(servers.length > 1
+        ? Object.fromEntries(members)
+        : { clientPort: server.port, clientPortAddress: "127.0.0.1" }),
       "admin.enableServer": command !== ZOOKEEPER,
       "admin.serverAddress": "127.0.0.1",
       "admin.serverPort": server.adminPort,
@@ -60,14 +86,20 @@ export async function start(settings = {}, commands = [OXKEEPER]) {
       "admin.console.users": `${digest("app")}, ${digest("guest")}`,
       ...settings,
     };
-    const lines = Object.entries(all).map(([key, value]) => (value === null ? "" : `${key}=${value.call?.(null, server) ?? value}\n`));
+    const lines = Object.entries(all).map(([key, value]) =>
+      value === null ? "" : `${key}=${value.call?.(null, server, servers) ?? value}\n`,
+    );
     mkdirSync(`${dir}/data`, { recursive: true });
     writeFileSync(`${dir}/data/myid`, String(server.id));
     writeFileSync(`${dir}/zoo.cfg`, lines.join(""));
     const log = openSync(`${dir}/log`, "a");
     const env = { ...process.env, ZOO_LOG_DIR: dir, SERVER_JVMFLAGS: "-XX:TieredStopAtLevel=1 -XX:+UseSerialGC" };
     server.start = () => {
-      server.process = spawn(command[0], [...command.slice(1), `${dir}/zoo.cfg`], { cwd: dir, env, stdio: ["ignore", log, log] });
+      server.process = spawn(command[0], [...command.slice(1), `${dir}/zoo.cfg`], {
+        cwd: dir,
+        env,
+        stdio: ["ignore", log, log],
+      });
       processes.push(server.process);
     };
     server.kill = () => new Promise((done) => server.process.once("exit", done).kill("SIGKILL"));

@@ -36,7 +36,10 @@ export async function send(method, name, params = {}, body) {
     if (response.ok) return await response.json();
     if (response.status === 401 && name !== "login") dispatchEvent(new Event("unauthorised"));
     const isJson = response.headers.get("content-type") === "application/json";
-    return new Failure(response.status, isJson ? (await response.json()).error : `the request failed: ${response.status} ${response.statusText}`);
+    return new Failure(
+      response.status,
+      isJson ? (await response.json()).error : `the request failed: ${response.status} ${response.statusText}`,
+    );
   } catch {
     return new Failure(0, "the server is not responding");
   }

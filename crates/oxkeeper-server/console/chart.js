@@ -20,9 +20,9 @@ function ceiling(value) {
   return unit * ([1, 2, 3, 4, 6, 8].find((step) => step * unit >= value) ?? 10);
 }
 
-/** A null value interrupts the line. @param {number[]} xs @param {(number | null)[]} values @param {number} top */
+/** A null value interrupts the line, and each stretch ends in a dot. @param {number[]} xs @param {(number | null)[]} values @param {number} top */
 function outline(xs, values, top) {
-  let [line, area] = ["", ""];
+  let [line, area, dots] = ["", "", ""];
   values.forEach((value, index) => {
     if (value === null) return;
     const x = xs[index].toFixed(2);
@@ -30,8 +30,9 @@ function outline(xs, values, top) {
     const starts = values[index - 1] == null;
     line += `${starts ? `M${point}` : ""}L${point}`;
     area += `${starts ? `M${x} 100` : ""}L${point}${values[index + 1] == null ? "V100Z" : ""}`;
+    if (values[index + 1] == null) dots += `M${point}h0`;
   });
-  return { line, area };
+  return { line, area, dots };
 }
 
 /**
@@ -44,11 +45,16 @@ export function chart(title, scope, { times, span, pointer, point }, format, ser
   const top = ceiling(Math.max(1, ...known) * 1.05);
   const at = xs.findIndex((x) => x >= 100 * Math.min(1, pointer ?? 1));
   const lines = series.map(({ values }, index) => {
-    const { line, area } = outline(xs, values, top);
-    return [h(`path.area.series${index % COLOURS}`, { d: area }), h(`path.line.series${index % COLOURS}`, { d: line })];
+    const parts = Object.entries(outline(xs, values, top));
+    return parts.map(([part, d]) => h(`path.${part}.series${index % COLOURS}`, { d }));
   });
   const legend = series.map(({ name, values }, index) =>
-    h(`li.series${index % COLOURS}`, {}, muted(name), h("strong", {}, values[at] == null ? UNKNOWN : format(values[at]))),
+    h(
+      `li.series${index % COLOURS}`,
+      {},
+      muted(name),
+      h("strong", {}, values[at] == null ? UNKNOWN : format(values[at])),
+    ),
   );
   const onpointermove = (/** @type {PointerEvent & {currentTarget: Element}} */ event) => {
     const { left, width } = event.currentTarget.getBoundingClientRect();
@@ -67,7 +73,11 @@ export function chart(title, scope, { times, span, pointer, point }, format, ser
     h(
       "div.chart",
       { role: "img", "aria-label": `Plot; the highest value is ${format(Math.max(0, ...known))}` },
-      h("div.y", {}, [top, top / 2, 0].map((value) => muted(format(value)))),
+      h(
+        "div.y",
+        {},
+        [top, top / 2, 0].map((value) => muted(format(value))),
+      ),
       plot,
       !known.length && h("p.muted", {}, times.length ? "No activity" : "Collecting samples…"),
       h("div.x", {}, muted(`${duration(span)} ago`), muted("now")),

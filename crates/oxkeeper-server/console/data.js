@@ -42,7 +42,8 @@ export function jsonTokens(text) {
 }
 
 /** @param {Bytes} bytes */
-const rowsOf = (bytes) => Array.from({ length: Math.ceil(bytes.length / 16) }, (_, row) => [...bytes.subarray(16 * row, 16 * row + 16)]);
+const rowsOf = (bytes) =>
+  Array.from({ length: Math.ceil(bytes.length / 16) }, (_, row) => [...bytes.subarray(16 * row, 16 * row + 16)]);
 
 /** @param {number[]} row */
 const hexRow = (row) => row.map((byte) => byte.toString(16).padStart(2, "0")).join(" ");
@@ -50,7 +51,11 @@ const hexRow = (row) => row.map((byte) => byte.toString(16).padStart(2, "0")).jo
 /** @param {Bytes} bytes */
 export function hexDump(bytes) {
   const letter = (/** @type {number} */ byte) => (byte >= 32 && byte < 127 ? String.fromCharCode(byte) : ".");
-  const lines = rowsOf(bytes).map((row, index) => [(16 * index).toString(16).padStart(6, "0"), hexRow(row).padEnd(47), row.map(letter).join("")]);
+  const lines = rowsOf(bytes).map((row, index) => [
+    (16 * index).toString(16).padStart(6, "0"),
+    hexRow(row).padEnd(47),
+    row.map(letter).join(""),
+  ]);
   return lines.map((columns) => columns.join("  ")).join("\n");
 }
 

@@ -38,7 +38,7 @@ export function diff(before, after) {
     blocks.at(-1)?.lines.push(line);
   };
   for (const line of old.slice(0, start)) add(" ", line);
-  for (let i = 0, j = 0; i < a.length || j < b.length; ) {
+  for (let i = 0, j = 0; i < a.length || j < b.length;) {
     if (a[i] === b[j]) {
       add(" ", a[i++]);
       j++;

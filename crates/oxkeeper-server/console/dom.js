@@ -18,7 +18,9 @@ function nodesOf(child) {
  */
 export function h(selector, attributes = {}, ...children) {
   const [tag, ...classes] = selector.split(".");
-  const element = SVG_TAGS.has(tag) ? document.createElementNS("http://www.w3.org/2000/svg", tag) : document.createElement(tag);
+  const element = SVG_TAGS.has(tag)
+    ? document.createElementNS("http://www.w3.org/2000/svg", tag)
+    : document.createElement(tag);
   for (const [name, value] of Object.entries(attributes)) {
     if (HANDLERS.includes(name)) Reflect.set(element, name, value);
     else if (value !== false && value !== undefined) element.setAttribute(name, String(value));
@@ -35,7 +37,8 @@ export function h(selector, attributes = {}, ...children) {
  */
 export function patch(parent, ...content) {
   const wanted = nodesOf(content);
-  const identity = (/** @type {Node} */ node) => node.nodeName + (node instanceof Element ? node.getAttribute("data-key") : "");
+  const identity = (/** @type {Node} */ node) =>
+    node.nodeName + (node instanceof Element ? node.getAttribute("data-key") : "");
   const identities = new Set(wanted.map(identity));
   for (const old of [...parent.childNodes]) if (!identities.has(identity(old))) old.remove();
   wanted.forEach((fresh, index) => {
@@ -51,7 +54,8 @@ export function patch(parent, ...content) {
 function update(old, fresh) {
   for (const name of old.getAttributeNames()) if (!fresh.hasAttribute(name)) old.removeAttribute(name);
   for (const { name, value } of fresh.attributes) if (old.getAttribute(name) !== value) old.setAttribute(name, value);
-  for (const name of HANDLERS) if (Reflect.get(old, name) !== Reflect.get(fresh, name)) Reflect.set(old, name, Reflect.get(fresh, name));
+  for (const name of HANDLERS)
+    if (Reflect.get(old, name) !== Reflect.get(fresh, name)) Reflect.set(old, name, Reflect.get(fresh, name));
   patch(old, [...fresh.childNodes]);
 }
 

@@ -11,7 +11,8 @@ import { button, code, dialog, notice, toast } from "./widgets.js";
 /** @param {Znode} node */
 const precondition = ({ path, version, czxid }) => ({ path, version, czxid });
 
-const textArea = () => /** @type {HTMLTextAreaElement} */ (h("textarea", { rows: 12, spellcheck: "false", autofocus: true }));
+const textArea = () =>
+  /** @type {HTMLTextAreaElement} */ (h("textarea", { rows: 12, spellcheck: "false", autofocus: true }));
 
 /** Asks before unsaved text is discarded, and returns the Cancel button. @param {HTMLDialogElement} element @param {() => boolean} isDirty */
 function protect(element, isDirty) {
@@ -49,10 +50,18 @@ export function editNode(node, onSaved) {
 
   function edit() {
     const conflict = base !== node && [
-      notice("warn", "Another client changed this node", h("p", {}, "Nothing was saved. Add their changes to your text, then review it again.")),
+      notice(
+        "warn",
+        "Another client changed this node",
+        h("p", {}, "Nothing was saved. Add their changes to your text, then review it again."),
+      ),
       changes(`Their changes, now version ${base.version}`, original, decode(base.data)),
     ];
-    show([conflict, h("label", {}, `Your data, as ${codec.name}`, draft)], [cancel, h("button.primary", {}, "Review changes")], review);
+    show(
+      [conflict, h("label", {}, `Your data, as ${codec.name}`, draft)],
+      [cancel, h("button.primary", {}, "Review changes")],
+      review,
+    );
   }
 
   function review() {

@@ -9,7 +9,14 @@ import { badge, card, code, facts, failed, gauge, heading, icon, muted, notice, 
 /** Samples further apart than this are not joined: the tab was hidden or the server was down. */
 const GAP_MS = 10_000;
 /** @type {Record<string, Tone | undefined>} */
-const ROLE_TONES = { leader: "info", standalone: "good", follower: "good", observer: "good", unreachable: "bad", unknown: "plain" };
+const ROLE_TONES = {
+  leader: "info",
+  standalone: "good",
+  follower: "good",
+  observer: "good",
+  unreachable: "bad",
+  unknown: "plain",
+};
 
 /** @param {View} view */
 export function ensemblePage({ render, signal }) {
@@ -26,7 +33,10 @@ export function ensemblePage({ render, signal }) {
     if (!ensemble) return;
     const { tone, title, text } = health();
     render(
-      heading("Ensemble", `Seen from ${serverName(ensemble).toLowerCase()}, up for ${duration(Math.ceil(ensemble.uptime / 1000) * 1000)}`),
+      heading(
+        "Ensemble",
+        `Seen from ${serverName(ensemble).toLowerCase()}, up for ${duration(Math.ceil(ensemble.uptime / 1000) * 1000)}`,
+      ),
       h("div", { role: "status" }, notice(tone, title, h("p", {}, text))),
       totals(ensemble),
       members(ensemble),
@@ -38,7 +48,7 @@ export function ensemblePage({ render, signal }) {
 }
 
 /** @param {Ensemble} ensemble */
-const serverName = ({ members, me }) => (members.length > 1 ? `Server ${me}` : "This server");
+const serverName = ({ members, me }, id = me) => (members.length > 1 ? `Server ${id}` : "This server");
 
 /** @param {Ensemble} ensemble */
 function totals(ensemble) {
@@ -56,17 +66,29 @@ function totals(ensemble) {
 /** @param {Member} member */
 function roleBadge({ role, error }) {
   const tone = ROLE_TONES[role] ?? "warn";
-  return h("span", { title: error }, badge(tone, icon(role === "leader" ? "star" : tone), role.charAt(0).toUpperCase() + role.slice(1)));
+  return h(
+    "span",
+    { title: error },
+    badge(tone, icon(role === "leader" ? "star" : tone), role.charAt(0).toUpperCase() + role.slice(1)),
+  );
 }
 
 /** @param {Ensemble} ensemble */
-function members({ members, me }) {
-  const running = (/** @type {string} */ product) => members.filter(({ version }) => version?.startsWith(product)).length;
+function members(ensemble) {
+  const { members, me } = ensemble;
+  const running = (/** @type {string} */ product) =>
+    members.filter(({ version }) => version?.startsWith(product)).length;
   const aside = running("ZooKeeper")
     ? badge("info", `${running("Oxkeeper")} of ${members.length} run Oxkeeper`)
     : muted(plural(members.length, "server"));
   const rows = table("Members", members, [
-    { title: "Server", cell: ({ id }) => [h("strong", {}, `Server ${id}`), id === me && [" ", badge("plain", "this server")]] },
+    {
+      title: "Server",
+      cell: ({ id }) => [
+        h("strong", {}, serverName(ensemble, id)),
+        id === me && members.length > 1 && [" ", badge("plain", "this server")],
+      ],
+    },
     { title: "Role", cell: roleBadge },
     { title: "Address", cell: ({ address }) => code(address) },
     { title: "Version", cell: ({ version }) => version ?? UNKNOWN },
@@ -87,7 +109,9 @@ function perSecond(read, old, now) {
 
 /** A zxid is an epoch and a counter of 32 bits each. @param {Ensemble} old @param {Ensemble} now */
 export function commitRate(old, now) {
-  const [before, after] = [old, now].map((ensemble) => [leaderOf(ensemble), ...ensemble.members].find((member) => member?.zxid));
+  const [before, after] = [old, now].map((ensemble) =>
+    [leaderOf(ensemble), ...ensemble.members].find((member) => member?.zxid),
+  );
   if (before?.zxid?.slice(2, -8) !== after?.zxid?.slice(2, -8)) return null;
   return perSecond(({ zxid }) => Number(BigInt(zxid ?? 0) & 0xffffffffn), before, after);
 }
@@ -112,7 +136,8 @@ export function quantile(share, bounds, old, now) {
 function plots(ensemble, pointer, point) {
   const { samples } = monitor;
   const times = samples.slice(1).map(({ time }) => time);
-  const span = [30_000, 60_000, 120_000].find((span) => span >= ensemble.time - (times[0] ?? ensemble.time)) ?? HISTORY_MS;
+  const span =
+    [30_000, 60_000, 120_000].find((span) => span >= ensemble.time - (times[0] ?? ensemble.time)) ?? HISTORY_MS;
   const timeline = { times, span, pointer, point };
   /** @param {string} name @param {(old: Ensemble, now: Ensemble) => number | null} between */
   const series = (name, between) => ({
@@ -124,10 +149,16 @@ function plots(ensemble, pointer, point) {
   });
   const requests = ensemble.members.map(({ id }) => {
     const member = (/** @type {Ensemble} */ { members }) => members.find((other) => other.id === id);
-    return series(`Server ${id}`, (old, now) => perSecond(({ received }) => received, member(old), member(now)));
+    return series(serverName(ensemble, id), (old, now) =>
+      perSecond(({ received }) => received, member(old), member(now)),
+    );
   });
   const latency = (/** @type {"requests" | "fsync"} */ kind) =>
-    [50, 99].map((percent) => series(`p${percent}`, (old, now) => quantile(percent / 100, now.latency.bounds, old.latency[kind], now.latency[kind])));
+    [50, 99].map((percent) =>
+      series(`p${percent}`, (old, now) =>
+        quantile(percent / 100, now.latency.bounds, old.latency[kind], now.latency[kind]),
+      ),
+    );
   return [
     chart("Requests per second", "By server", timeline, rate, requests),
     chart("Request latency", serverName(ensemble), timeline, duration, latency("requests")),
@@ -138,18 +169,26 @@ function plots(ensemble, pointer, point) {
 
 /** @param {Ensemble} ensemble */
 function disks(ensemble) {
-  const gauges = ensemble.disks.map(({ path, used, free }) => gauge(code(path), `${size(free)} free of ${size(used + free)}`, used / (used + free)));
+  const gauges = ensemble.disks.map(({ path, used, free }) =>
+    gauge(code(path), `${size(free)} free of ${size(used + free)}`, used / (used + free)),
+  );
   return card("Disk space", muted(serverName(ensemble)), gauges);
 }
 
 /** @param {Ensemble} ensemble */
 function certificates(ensemble) {
   const validity = (/** @type {number} */ left) =>
-    left > 0 ? badge(left < CERTIFICATE_WARNING_MS ? "warn" : "good", `${duration(left)} left`) : badge("bad", "Expired");
+    left > 0
+      ? badge(left < CERTIFICATE_WARNING_MS ? "warn" : "good", `${duration(left)} left`)
+      : badge("bad", "Expired");
   const rows = table("Certificates", ensemble.certificates, [
     { title: "Port", cell: ({ port }) => port },
     { title: "Expires", cell: ({ expires }) => date(expires) },
     { title: "Validity", cell: ({ expires }) => validity(expires - ensemble.time) },
   ]);
-  return card("Certificates", muted(serverName(ensemble)), ensemble.certificates.length ? rows : h("p.note", {}, "TLS is not configured."));
+  return card(
+    "Certificates",
+    muted(serverName(ensemble)),
+    ensemble.certificates.length ? rows : h("p.note", {}, "TLS is not configured."),
+  );
 }

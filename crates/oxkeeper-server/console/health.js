@@ -18,7 +18,10 @@ export function startMonitor(signal) {
     if (signal.aborted) return;
     monitor.failure = result instanceof Failure ? result : null;
     if (!(result instanceof Failure)) {
-      monitor.samples = [...monitor.samples.filter(({ time }) => time >= result.time - HISTORY_MS && time < result.time), result];
+      monitor.samples = [
+        ...monitor.samples.filter(({ time }) => time >= result.time - HISTORY_MS && time < result.time),
+        result,
+      ];
     }
     dispatchEvent(new Event("sample"));
   });
@@ -32,7 +35,12 @@ export function leaderOf({ members }) {
 
 /** @param {Member} member */
 function memberProblem({ id, role, error, lag }) {
-  const state = { unreachable: "is unreachable", looking: "has no leader", syncing: "is synchronising", "read-only": "is read-only" }[role];
+  const state = {
+    unreachable: "is unreachable",
+    looking: "has no leader",
+    syncing: "is synchronising",
+    "read-only": "is read-only",
+  }[role];
   if (state) return `Server ${id} ${state}.`;
   if (error) return `Server ${id} does not respond on its client port.`;
   return (lag ?? 0) > LAG_WARNING && `Server ${id} lags by ${count(lag)} transactions.`;
@@ -48,7 +56,8 @@ function problems({ members, disks, certificates, time, degraded, damagedFiles, 
     digestMismatches > 0 && "This server's tree differs from the leader's.",
     ...disks.map(({ path, used, free }) => free < (used + free) / 10 && `The volume of ${path} is over 90% full.`),
     ...certificates.map(
-      ({ port, expires }) => expires - time < CERTIFICATE_WARNING_MS && `The ${port.toLowerCase()} certificate ${expiry(expires - time)}.`,
+      ({ port, expires }) =>
+        expires - time < CERTIFICATE_WARNING_MS && `The ${port.toLowerCase()} certificate ${expiry(expires - time)}.`,
     ),
   ].filter(Boolean);
 }
@@ -60,7 +69,8 @@ export function health() {
   if (!ensemble) return { tone: "plain", title: "Connecting", text: "" };
   const leader = leaderOf(ensemble);
   const found = problems(ensemble).join(" ");
-  if (!leader) return { tone: "bad", title: "No leader", text: `This server sees no leader and accepts no writes. ${found}` };
+  if (!leader)
+    return { tone: "bad", title: "No leader", text: `This server sees no leader and accepts no writes. ${found}` };
   const voters = ensemble.members.filter(({ voter }) => voter);
   const serving = voters.filter(({ role }) => role === "leader" || role === "follower").length;
   const summary =
@@ -69,7 +79,11 @@ export function health() {
       : `Server ${leader.id} leads, and ${serving} of ${plural(voters.length, "voter")} are in the quorum.`;
   if (found) return { tone: "warn", title: "Needs attention", text: `${found} ${summary}` };
   if (ensemble.members.some(({ role }) => role === "unknown")) {
-    return { tone: "info", title: "Serving", text: `Server ${leader.id} leads. To see all members, append ;CLIENT_PORT to their server.N lines.` };
+    return {
+      tone: "info",
+      title: "Serving",
+      text: `Server ${leader.id} leads. To see all members, append ;CLIENT_PORT to their server.N lines.`,
+    };
   }
   return { tone: "good", title: "Healthy", text: summary };
 }

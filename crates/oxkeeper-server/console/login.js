@@ -23,17 +23,32 @@ export function logIn(isRequired) {
   const { element, show, fail } = dialog("Log in to Oxkeeper", isRequired ? "login required" : "login");
   const content = [
     h("p.muted", {}, "Use a digest or SASL identity. Its ACL permissions decide what you can see and change."),
-    h("label", {}, "User", h("input", { id: "user", autocomplete: "username", autocapitalize: "off", required: true, autofocus: true })),
+    h(
+      "label",
+      {},
+      "User",
+      h("input", { id: "user", autocomplete: "username", autocapitalize: "off", required: true, autofocus: true }),
+    ),
     h("label", {}, "Password", h("input", { id: "password", type: "password", autocomplete: "current-password" })),
-    !isSecureContext && h("p.muted", {}, "This connection is not encrypted. Set admin.forceHttps=true to protect your password."),
+    !isSecureContext &&
+      h("p.muted", {}, "This connection is not encrypted. Set admin.forceHttps=true to protect your password."),
   ];
-  show(content, [!isRequired && button("Cancel", () => element.close()), h("button.primary", {}, "Log in")], async () => {
-    /** @type {{token: string} | Failure} */
-    const result = await send("POST", "login", {}, JSON.stringify({ user: field("user").value, password: field("password").value }));
-    if (result instanceof Failure) return fail(result.message);
-    localStorage.setItem(TOKEN, result.token);
-    element.close();
-  });
+  show(
+    content,
+    [!isRequired && button("Cancel", () => element.close()), h("button.primary", {}, "Log in")],
+    async () => {
+      /** @type {{token: string} | Failure} */
+      const result = await send(
+        "POST",
+        "login",
+        {},
+        JSON.stringify({ user: field("user").value, password: field("password").value }),
+      );
+      if (result instanceof Failure) return fail(result.message);
+      localStorage.setItem(TOKEN, result.token);
+      element.close();
+    },
+  );
   return new Promise((resolve) => element.addEventListener("close", resolve));
 }
 

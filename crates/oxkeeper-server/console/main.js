@@ -24,6 +24,7 @@ const PAGES = /** @type {const} */ ([
 
 let visit = new AbortController();
 let monitoring = new AbortController();
+let wasOffline = false;
 
 function showPage() {
   visit.abort();
@@ -47,7 +48,9 @@ function showPage() {
   }
   document.title = [name === "tree" && `/${rest}`, page?.title, "Oxkeeper"].filter(Boolean).join(" · ");
   drawFrame();
-  if (page) page.show({ rest, params: new URLSearchParams(location.search), signal, render });
+  const params = new URLSearchParams(location.search);
+  field("search").value = params.get("q") ?? "";
+  if (page) page.show({ rest, params, signal, render });
   else render(heading("Unknown page", null), failed(new Failure(404, "the console has no page at this address")));
 }
 
@@ -71,7 +74,9 @@ function drawFrame() {
   const { tone, title } = health();
   const ensemble = monitor.samples.at(-1);
   const links = PAGES.map(
-    ({ name, title, symbol }) => symbol && h("li", {}, h("a", { href: `/ui/${name}`, "aria-current": name === page && "page" }, icon(symbol), title)),
+    ({ name, title, symbol }) =>
+      symbol &&
+      h("li", {}, h("a", { href: `/ui/${name}`, "aria-current": name === page && "page" }, icon(symbol), title)),
   );
   patch(
     byId("sidebar"),
@@ -80,22 +85,38 @@ function drawFrame() {
     h("p", {}, ensemble?.members.find(({ id }) => id === ensemble.me)?.version),
   );
   const label = "Search paths and data";
-  const input = h("input", { id: "search", type: "search", placeholder: label, "aria-label": label, "aria-keyshortcuts": "/", autocomplete: "off" });
+  const input = h("input", {
+    id: "search",
+    type: "search",
+    placeholder: label,
+    "aria-label": label,
+    "aria-keyshortcuts": "/",
+    autocomplete: "off",
+  });
   patch(
     byId("topbar"),
-    h("form.search", { role: "search", onsubmit: submitting(search) }, icon("search"), input, h("kbd", { "aria-hidden": true }, "/")),
+    h(
+      "form.search",
+      { role: "search", onsubmit: submitting(search) },
+      icon("search"),
+      input,
+      h("kbd", { "aria-hidden": true }, "/"),
+    ),
     h(
       "div.actions",
       {},
       h("a", { href: "/ui/" }, badge(tone, icon(tone), title)),
       !account.writable && badge("plain", icon("lock"), "Read-only"),
       h("button", { onclick: toggleTheme, "aria-label": "Switch between light and dark" }, icon("theme")),
-      account.user && h("strong.path", {}, account.user),
+      account.user && h("span.user", {}, icon("user"), h("span.path", {}, account.user)),
       localStorage.getItem(TOKEN) ? button("Log out", logOut) : button("Log in", () => logIn(false).then(start)),
     ),
   );
   const advice = "Retrying every second. The ensemble may still be serving: open another server's console.";
-  patch(byId("offline"), monitor.failure?.status === 0 && notice("bad", "Lost the connection to this server", h("p", {}, advice)));
+  patch(
+    byId("offline"),
+    monitor.failure?.status === 0 && notice("bad", "Lost the connection to this server", h("p", {}, advice)),
+  );
 }
 
 /** Also runs whenever the identity may have changed. Nothing is polled until it is known. */
@@ -110,6 +131,13 @@ async function start() {
   showPage();
 }
 
+function onSample() {
+  drawFrame();
+  // The server may have restarted with other settings.
+  if (wasOffline && !monitor.failure) start();
+  wasOffline = monitor.failure !== null;
+}
+
 /** @param {KeyboardEvent} event */
 function onKey(event) {
   if (event.key !== "/" || event.ctrlKey || event.metaKey || document.activeElement?.closest("input, dialog")) return;
@@ -122,7 +150,7 @@ document.documentElement.dataset.theme = localStorage.getItem(THEME) ?? "";
 addEventListener("click", followLink);
 addEventListener("keydown", onKey);
 addEventListener("popstate", showPage);
-addEventListener("sample", drawFrame);
+addEventListener("sample", onSample);
 addEventListener("unauthorised", start);
 addEventListener("storage", ({ key }) => key === TOKEN && start());
 start();

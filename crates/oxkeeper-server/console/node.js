@@ -28,17 +28,29 @@ function download(name, bytes) {
 /** @param {Znode} node @param {string} chosen The format, or "" for the best one. @param {(format: string) => void} choose */
 export function dataCard(node, chosen, choose) {
   const bytes = decode(node.data);
-  if (!bytes.length) return card("Data", null, h("p.note", {}, node.data === null ? "This node has no data (null)." : "This node's data is empty."));
+  if (!bytes.length)
+    return card(
+      "Data",
+      null,
+      h("p.note", {}, node.data === null ? "This node has no data (null)." : "This node's data is empty."),
+    );
   const text = asText(bytes);
   const formats = isJson(text) ? ["JSON", "Text", "Hex"] : text === null ? ["Hex", "Text"] : ["Text", "Hex"];
   const format = formats.includes(chosen) ? chosen : formats[0];
-  const choices = formats.map((name) => h("button", { "aria-pressed": String(name === format), onclick: () => choose(name) }, name));
+  const choices = formats.map((name) =>
+    h("button", { "aria-pressed": String(name === format), onclick: () => choose(name) }, name),
+  );
   const save = button("Download", () => download(nameOf(node.path) || "root", bytes));
   return card(
     "Data",
     h("div.actions", {}, h("div.segments", { role: "group", "aria-label": "Format" }, choices), save),
     h("pre.data", { tabindex: 0, class: format.toLowerCase() }, formatted(bytes.subarray(0, SHOWN_BYTES_MAX), format)),
-    bytes.length > SHOWN_BYTES_MAX && h("footer.muted", {}, `The first ${size(SHOWN_BYTES_MAX)} of ${size(bytes.length)}. Download it to see the rest.`),
+    bytes.length > SHOWN_BYTES_MAX &&
+      h(
+        "footer.muted",
+        {},
+        `The first ${size(SHOWN_BYTES_MAX)} of ${size(bytes.length)}. Download it to see the rest.`,
+      ),
   );
 }
 
@@ -64,7 +76,10 @@ export function statCard(node) {
 export function aclCard({ acl }) {
   const rows = table("ACL entries", acl, [
     { title: "Identity", cell: ({ scheme, id }) => h("code.path", {}, printable(`${scheme}:${id}`)) },
-    { title: "Permissions", cell: ({ perms }) => PERMISSIONS.map((name, bit) => (perms & (1 << bit)) !== 0 && [badge("plain", name), " "]) },
+    {
+      title: "Permissions",
+      cell: ({ perms }) => PERMISSIONS.map((name, bit) => (perms & (1 << bit)) !== 0 && [badge("plain", name), " "]),
+    },
   ]);
   return card("ACL", null, rows);
 }
@@ -76,5 +91,13 @@ export function quotaCard({ quota }) {
     const [limit, kind] = hard >= 0 ? [hard, "hard"] : [soft, "soft"];
     return limit >= 0 && gauge(label, `${format(used)} of ${format(limit)} (${kind} limit)`, Math.min(1, used / limit));
   };
-  return quota && card("Quota", h("div.actions", {}, muted("Set on"), nodeLink(quota.path)), usage("Nodes", quota.count, count), usage("Data", quota.bytes, size));
+  return (
+    quota &&
+    card(
+      "Quota",
+      h("div.actions", {}, muted("Set on"), nodeLink(quota.path)),
+      usage("Nodes", quota.count, count),
+      usage("Data", quota.bytes, size),
+    )
+  );
 }

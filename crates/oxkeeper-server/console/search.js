@@ -16,7 +16,8 @@ const RANKINGS = [
 ];
 
 /** @param {Scan<unknown>} scan */
-const progress = ({ next, slots }) => next && h("progress", { value: next.slot / slots, "aria-label": "Progress of the scan" });
+const progress = ({ next, slots }) =>
+  next && h("progress", { value: next.slot / slots, "aria-label": "Progress of the scan" });
 
 const retry = () => button("Try again", () => navigate());
 
@@ -25,14 +26,22 @@ function highlight(text, wanted) {
   const lower = (/** @type {string} */ value) => value.replace(/[A-Z]/g, (letter) => letter.toLowerCase());
   const start = lower(text).lastIndexOf(lower(wanted));
   if (start < 0) return printable(text);
-  const [before, match, after] = [text.slice(0, start), text.slice(start, start + wanted.length), text.slice(start + wanted.length)].map(printable);
+  const [before, match, after] = [
+    text.slice(0, start),
+    text.slice(start, start + wanted.length),
+    text.slice(start + wanted.length),
+  ].map(printable);
   return [before, h("mark", {}, match), after];
 }
 
 /** @param {Hit} hit @param {string} wanted */
 function hitView({ path, stat, excerpt }, wanted) {
   const text = h("span.path", {}, highlight(path, wanted), excerpt && h("code.muted", {}, highlight(excerpt, wanted)));
-  return h("li", {}, h("a", { href: nodeUrl(path) }, nodeIcon(stat), text, muted(stat ? size(stat.bytes) : "no access")));
+  return h(
+    "li",
+    {},
+    h("a", { href: nodeUrl(path) }, nodeIcon(stat), text, muted(stat ? size(stat.bytes) : "no access")),
+  );
 }
 
 /** @param {View} view */
@@ -41,8 +50,14 @@ export function searchPage({ params, render, signal }) {
   const scopes = Object.entries({ "Paths and data": "", Paths: "path", Data: "data" });
   const show = (/** @type {Child} */ content) =>
     render(
-      heading("Search", request.q && printable(`“${request.q}” in ${request.path === "/" ? "the whole tree" : request.path}`)),
-      tabs("Scope", scopes.map(([title, scope]) => [title, `/ui/search${query({ ...request, in: scope })}`, scope === request.in])),
+      heading(
+        "Search",
+        request.q && printable(`“${request.q}” in ${request.path === "/" ? "the whole tree" : request.path}`),
+      ),
+      tabs(
+        "Scope",
+        scopes.map(([title, scope]) => [title, `/ui/search${query({ ...request, in: scope })}`, scope === request.in]),
+      ),
       content,
     );
   /** @type {Hit[]} */
@@ -50,10 +65,25 @@ export function searchPage({ params, render, signal }) {
 
   /** @param {Scan<Hit>} scan @param {boolean} isRunning */
   function draw(scan, isRunning) {
-    const nothing = isRunning ? loading() : empty("search", "No matches", "The search covers only the nodes that you may read.");
-    const list = hits.length ? h("ul.nodes", {}, hits.map((hit) => hitView(hit, request.q))) : nothing;
+    const nothing = isRunning
+      ? loading()
+      : empty("search", "No matches", "The search covers only the nodes that you may read.");
+    const list = hits.length
+      ? h(
+          "ul.nodes",
+          {},
+          hits.map((hit) => hitView(hit, request.q)),
+        )
+      : nothing;
     const more = scan.next && h("footer", {}, progress(scan), button("Find more", !isRunning && (() => run(scan))));
-    show(card("Results", h("span.muted", { role: "status" }, plural(hits.length, "match", "matches"), scan.next && " so far"), list, more));
+    show(
+      card(
+        "Results",
+        h("span.muted", { role: "status" }, plural(hits.length, "match", "matches"), scan.next && " so far"),
+        list,
+        more,
+      ),
+    );
   }
 
   /** @param {Scan<Hit>} [scan] */
@@ -70,7 +100,14 @@ export function searchPage({ params, render, signal }) {
   }
 
   if (request.q) run();
-  else show(h("div.card", {}, empty("search", "Search the tree", "Press / and type part of a name, a path or a node's data.")));
+  else
+    show(
+      h(
+        "div.card",
+        {},
+        empty("search", "Search the tree", "Press / and type part of a name, a path or a node's data."),
+      ),
+    );
 }
 
 /** @param {View} view */
@@ -78,8 +115,15 @@ export async function topPage({ rest, render, signal }) {
   const { by, title, column, format } = RANKINGS.find(({ by }) => by === rest) ?? RANKINGS[0];
   const show = (/** @type {Child} */ content) =>
     render(
-      heading("Top nodes", "Among the nodes that you may read", button("Refresh", () => navigate())),
-      tabs("Ranking", RANKINGS.map((ranking) => [ranking.title, `/ui/top/${ranking.by}`, ranking.by === by])),
+      heading(
+        "Top nodes",
+        "Among the nodes that you may read",
+        button("Refresh", () => navigate()),
+      ),
+      tabs(
+        "Ranking",
+        RANKINGS.map((ranking) => [ranking.title, `/ui/top/${ranking.by}`, ranking.by === by]),
+      ),
       content,
     );
   /** @type {Responses["top"]} */
@@ -89,12 +133,17 @@ export async function topPage({ rest, render, signal }) {
     if (result instanceof Failure) return show(failed(result, retry()));
     const rows = [...scan.rows, ...result.rows].sort((a, b) => b.score - a.score).slice(0, RANKS);
     scan = { ...result, rows };
-    const bar = (/** @type {number} */ score) => by !== "mtime" && h("progress", { value: score / rows[0].score, "aria-hidden": true });
+    const bar = (/** @type {number} */ score) =>
+      by !== "mtime" && h("progress", { value: score / rows[0].score, "aria-hidden": true });
     const list = table(title, rows, [
       { title: "Node", cell: ({ path }) => nodeLink(path) },
       { title: column, number: true, cell: ({ score }) => [format(score), bar(score)] },
     ]);
-    const nothing = empty("ranking", "Nothing to rank", by === "watchers" ? "No client of this server watches a node." : "Nodes appear here once clients write them.");
+    const nothing = empty(
+      "ranking",
+      "Nothing to rank",
+      by === "watchers" ? "No client of this server watches a node." : "Nodes appear here once clients write them.",
+    );
     show(card(title, progress(scan), rows.length ? list : scan.next ? loading() : nothing));
   } while (scan.next && !signal.aborted);
 }

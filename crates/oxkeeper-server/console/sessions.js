@@ -3,13 +3,29 @@
 import { Failure, get, poll } from "./api.js";
 import { field, h } from "./dom.js";
 import { UNKNOWN, count, date, duration, plural } from "./format.js";
-import { badge, button, card, code, empty, facts, failed, heading, icon, nodeLink, pager, sessionLink, table } from "./widgets.js";
+import {
+  badge,
+  button,
+  card,
+  code,
+  empty,
+  facts,
+  failed,
+  heading,
+  icon,
+  nodeLink,
+  pager,
+  sessionLink,
+  table,
+} from "./widgets.js";
 
 const INTERVAL_MS = 3000;
-const LIMITS = "Watches are known for this server's clients. Other servers report addresses and traffic if they allow the cons command.";
+const LIMITS =
+  "Watches are known for this server's clients. Other servers report addresses and traffic if they allow the cons command.";
 
 /** @param {Session} session */
-const serverOf = ({ server }) => (server === null ? UNKNOWN : `Server ${server}`);
+const serverOf = ({ server, watches }) =>
+  server === null ? UNKNOWN : watches !== null ? "This server" : `Server ${server}`;
 
 /** @param {View} view */
 export const sessionsPage = (view) => (view.rest ? detailPage(view) : listPage(view));
@@ -34,7 +50,14 @@ function listPage({ render, signal }) {
     const { rows, total, offset, pageSize } = result;
     const label = "Filter by ID or address";
     const oninput = () => change({ q: field("filter").value });
-    const filter = h("input", { id: "filter", type: "search", placeholder: label, "aria-label": label, value: request.q, oninput });
+    const filter = h("input", {
+      id: "filter",
+      type: "search",
+      placeholder: label,
+      "aria-label": label,
+      value: request.q,
+      oninput,
+    });
     const list = table("Sessions", rows, [
       { title: "Session", cell: ({ id }) => sessionLink(id) },
       { title: "Client address", cell: ({ address }) => code(address ?? UNKNOWN) },
@@ -45,9 +68,17 @@ function listPage({ render, signal }) {
       sortable("Packets in", "received"),
       sortable("Packets out", "sent"),
     ]);
-    const nothing = empty("plug", "No sessions", request.q ? "No session matches the filter." : "Sessions appear here when clients connect.");
+    const nothing = empty(
+      "plug",
+      "No sessions",
+      request.q ? "No session matches the filter." : "Sessions appear here when clients connect.",
+    );
     const turn = (/** @type {number} */ to) => to >= 0 && to < total && (() => change({ offset: to }));
-    const pages = pager(`${count(offset + 1)}–${count(offset + rows.length)} of ${count(total)}`, turn(offset - pageSize), turn(offset + pageSize));
+    const pages = pager(
+      `${count(offset + 1)}–${count(offset + rows.length)} of ${count(total)}`,
+      turn(offset - pageSize),
+      turn(offset + pageSize),
+    );
     render(
       heading("Sessions", plural(total, "session")),
       card("Clients", h("div.search", {}, icon("search"), filter), rows.length ? list : nothing, pages),
@@ -62,7 +93,11 @@ function pathsCard(title, total, paths) {
   return card(
     title,
     badge("plain", count(total)),
-    h("ul.lines", {}, paths.map((path) => h("li", {}, nodeLink(path)))),
+    h(
+      "ul.lines",
+      {},
+      paths.map((path) => h("li", {}, nodeLink(path))),
+    ),
     !total && h("p.note", {}, total === null ? "Only the console of the client's own server shows these." : "None."),
     hidden > 0 && h("p.note", {}, `${plural(hidden, "path")} not shown: beyond the first 200, or hidden by an ACL.`),
   );
@@ -83,7 +118,10 @@ function detailPage({ rest: id, render, signal }) {
       ["Packets in", count(session.received)],
       ["Packets out", count(session.sent)],
     ]);
-    const lists = [pathsCard("Ephemeral nodes", session.ephemerals, session.ephemeralPaths), pathsCard("Watches", session.watches, session.watchedPaths)];
+    const lists = [
+      pathsCard("Ephemeral nodes", session.ephemerals, session.ephemeralPaths),
+      pathsCard("Watches", session.watches, session.watchedPaths),
+    ];
     render(head, card("Connection", null, connection), h("div.columns", {}, lists));
   });
 }

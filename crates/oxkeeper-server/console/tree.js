@@ -56,9 +56,16 @@ export function treePage({ rest, render, signal }) {
     const title = printable(nameOf(path) || "Root");
     const [head, details] =
       node instanceof Failure
-        ? [heading(title, "This page updates when the node becomes available."), failed(node)]
-        : [heading(title, subtitle(node), actions(node, refresh)), [dataCard(node, format, choose), statCard(node), aclCard(node), quotaCard(node), eventsCard(events)]];
-    render(breadcrumbs(path), head, h("div.browser", {}, page && listCard(page, path, refresh), h("div.stack", {}, details)));
+        ? [heading(title, node.status !== 403 && "This page updates when the node becomes available."), failed(node)]
+        : [
+            heading(title, subtitle(node), actions(node, refresh)),
+            [dataCard(node, format, choose), statCard(node), aclCard(node), quotaCard(node), eventsCard(events)],
+          ];
+    render(
+      breadcrumbs(path),
+      head,
+      h("div.browser", {}, page && listCard(page, path, refresh), h("div.stack", {}, details)),
+    );
   }
 }
 
@@ -96,15 +103,24 @@ function childChanges(old, now) {
   // With several pages, a name also comes and goes by moving between them.
   const isWhole = before.size === old.total && after.size === now.total;
   return [...new Set([...before.keys(), ...after.keys()])].flatMap((name) => {
-    if (before.has(name) && after.has(name)) return before.get(name) === after.get(name) ? [] : [`Child ${name} changed`];
+    if (before.has(name) && after.has(name))
+      return before.get(name) === after.get(name) ? [] : [`Child ${name} changed`];
     return isWhole ? [`Child ${name} ${after.has(name) ? "created" : "deleted"}`] : [];
   });
 }
 
 /** @param {{time: string, text: string}[]} events */
 function eventsCard(events) {
-  const list = h("ul.lines", {}, events.map(({ time, text }) => h("li", {}, muted(time), printable(text))));
-  return card("Live changes", muted("Checked every second"), events.length ? list : h("p.note", {}, "No changes since you opened this node."));
+  const list = h(
+    "ul.lines",
+    {},
+    events.map(({ time, text }) => h("li", {}, muted(time), printable(text))),
+  );
+  return card(
+    "Live changes",
+    muted("Checked every second"),
+    events.length ? list : h("p.note", {}, "No changes since you opened this node."),
+  );
 }
 
 /** @param {string} path */
@@ -112,7 +128,11 @@ function breadcrumbs(path) {
   const names = path === "/" ? [""] : path.split("/");
   const links = names.map((name, index) => {
     const href = nodeUrl(names.slice(0, index + 1).join("/"));
-    return h("li", {}, h("a", { href, "aria-current": index === names.length - 1 && "page" }, index ? printable(name) : "Tree"));
+    return h(
+      "li",
+      {},
+      h("a", { href, "aria-current": index === names.length - 1 && "page" }, index ? printable(name) : "Tree"),
+    );
   });
   return h("nav.breadcrumbs", { "aria-label": "Path" }, h("ol", {}, links));
 }
@@ -129,7 +149,9 @@ function actions(node, refresh) {
   return [
     node.may.delete && !node.children && button("Delete", () => deleteNode(node), "danger"),
     node.may.create && node.kind !== "ephemeral" && button("New child", () => createChild(node)),
-    node.may.write ? button("Edit data", () => editNode(node, refresh), "primary") : badge("plain", icon("lock"), "No write permission"),
+    node.may.write
+      ? button("Edit data", () => editNode(node, refresh), "primary")
+      : badge("plain", icon("lock"), "No write permission"),
   ];
 }
 
@@ -146,15 +168,37 @@ function moveFocus(event) {
 /** @param {Page} page @param {string} selected @param {() => void} refresh */
 function listCard({ path, from, rows, total, sorted, next }, selected, refresh) {
   // The list is one tab stop; the arrow keys move within it.
-  const tabStop = Math.max(0, rows.findIndex(({ name }) => childOf(path, name) === selected));
+  const tabStop = Math.max(
+    0,
+    rows.findIndex(({ name }) => childOf(path, name) === selected),
+  );
   const items = rows.map(({ name, stat }, index) => {
     const child = childOf(path, name);
     const detail = !stat ? "no access" : stat.children ? plural(stat.children, "child", "children") : size(stat.bytes);
-    const attributes = { href: nodeUrl(child), "aria-current": child === selected && "page", tabindex: index === tabStop ? 0 : -1 };
-    return h("li", { "data-key": `/${name}` }, h("a", attributes, nodeIcon(stat), h("span.path", {}, printable(name)), muted(detail)));
+    const attributes = {
+      href: nodeUrl(child),
+      "aria-current": child === selected && "page",
+      tabindex: index === tabStop ? 0 : -1,
+    };
+    return h(
+      "li",
+      { "data-key": `/${name}` },
+      h("a", attributes, nodeIcon(stat), h("span.path", {}, printable(name)), muted(detail)),
+    );
   });
   const parent = parentOf(selected);
-  const up = selected !== "/" && h("li", {}, h("a", { href: nodeUrl(parent) }, icon("up"), h("span.path.muted", {}, `Up to ${printable(nameOf(parent) || "the root")}`)));
+  const up =
+    selected !== "/" &&
+    h(
+      "li",
+      {},
+      h(
+        "a",
+        { href: nodeUrl(parent) },
+        icon("up"),
+        h("span.path.muted", {}, `Up to ${printable(nameOf(parent) || "the root")}`),
+      ),
+    );
   const search = submitting(() => navigate(`/ui/search${query({ q: field("filter").value, path })}`));
   const label = `Search in ${printable(path)}`;
   const earlier = paging.starts.slice(0, -1);
@@ -163,10 +207,19 @@ function listCard({ path, from, rows, total, sorted, next }, selected, refresh) 
     refresh();
   };
   return card(
-    "Children",
+    `Children of ${printable(nameOf(path) || "the root")}`,
     badge("plain", count(total)),
-    h("form.search", { onsubmit: search }, icon("search"), h("input", { id: "filter", type: "search", required: true, placeholder: label, "aria-label": label })),
+    h(
+      "form.search",
+      { onsubmit: search },
+      icon("search"),
+      h("input", { id: "filter", type: "search", required: true, placeholder: label, "aria-label": label }),
+    ),
     h("ul.nodes", { onkeydown: moveFocus, "data-key": childOf(path, from) }, up, items),
-    pager(sorted ? "By name" : "Unsorted", earlier.length > 0 && turnTo(earlier), next !== null && turnTo([...earlier, from, next])),
+    pager(
+      sorted ? "By name" : "Unsorted",
+      earlier.length > 0 && turnTo(earlier),
+      next !== null && turnTo([...earlier, from, next]),
+    ),
   );
 }

@@ -17,7 +17,8 @@ const ICONS = {
   lock: "M3 7h10v7H3zM5 7V5a3 3 0 0 1 6 0v2",
   up: "M7 2.5 3.5 6 7 9.5M3.5 6H10a3 3 0 0 1 3 3v4",
   star: "M8 1.8l1.9 4 4.3.6-3.1 3 .7 4.4L8 11.7l-3.8 2.1.7-4.4-3.1-3 4.3-.6z",
-  theme: `${RING}v13M8 5h5.5M8 8h6.5M8 11h5.5`,
+  theme: "M14 9.5A6.2 6.2 0 1 1 6.5 2 5.6 5.6 0 0 0 14 9.5z",
+  user: "M8 2a2.8 2.8 0 1 0 0 5.6A2.8 2.8 0 0 0 8 2M2.5 14c.5-5 10.5-5 11 0",
   good: `${RING}M5.3 8.2l1.9 1.9 3.5-4`,
   warn: "M8 2 1.5 13.5h13zM8 6.5v3M8 11.4v.1",
   bad: `${RING}M5.8 5.8l4.4 4.4M10.2 5.8l-4.4 4.4`,
@@ -26,10 +27,12 @@ const ICONS = {
 };
 
 /** @param {keyof typeof ICONS} name */
-export const icon = (name) => h("svg.icon", { viewBox: "0 0 16 16", "aria-hidden": true }, h("path", { d: ICONS[name] }));
+export const icon = (name) =>
+  h("svg.icon", { viewBox: "0 0 16 16", "aria-hidden": true }, h("path", { d: ICONS[name] }));
 
 /** @param {Summary | null} stat */
-export const nodeIcon = (stat) => icon(!stat ? "lock" : stat.children ? "folder" : stat.kind === "ephemeral" ? "ephemeral" : "file");
+export const nodeIcon = (stat) =>
+  icon(!stat ? "lock" : stat.children ? "folder" : stat.kind === "ephemeral" ? "ephemeral" : "file");
 
 /** @param {Tone} tone @param {Child[]} content */
 export const badge = (tone, ...content) => h(`span.badge.${tone}`, {}, content);
@@ -59,34 +62,58 @@ export const card = (title, aside, ...content) =>
   h("section.card", { "aria-label": title, "data-key": title }, h("header", {}, h("h2", {}, title), aside), content);
 
 /** @param {Tone} tone @param {string} title @param {Child[]} content */
-export const notice = (tone, title, ...content) => h(`div.notice.${tone}`, {}, icon(tone), h("div", {}, h("strong", {}, title), content));
+export const notice = (tone, title, ...content) =>
+  h(`div.notice.${tone}`, {}, icon(tone), h("div", {}, h("strong", {}, title), content));
 
 /** @param {keyof typeof ICONS} symbol @param {string} title @param {Child} text @param {Child[]} actions */
-export const empty = (symbol, title, text, ...actions) => h("div.empty", {}, icon(symbol), h("strong", {}, title), h("p.muted", {}, text), actions);
+export const empty = (symbol, title, text, ...actions) =>
+  h("div.empty", {}, icon(symbol), h("strong", {}, title), h("p.muted", {}, text), actions);
 
-export const loading = () => h("div.skeleton", { role: "status", "aria-label": "Loading" }, h("div"), h("div"), h("div"));
+export const loading = () =>
+  h("div.skeleton", { role: "status", "aria-label": "Loading" }, h("div"), h("div"), h("div"));
 
 /** @param {import("./api.js").Failure} failure @param {Child[]} actions */
 export function failed({ status, message }, ...actions) {
-  const title = { 0: "No connection", 403: "Permission denied", 404: "Not found", 503: "Temporarily unavailable" }[status];
-  return h("div.card", {}, empty(status === 403 ? "lock" : "warn", title ?? "The request failed", printable(message), actions));
+  const title = { 0: "No connection", 403: "Permission denied", 404: "Not found", 503: "Temporarily unavailable" }[
+    status
+  ];
+  return h(
+    "div.card",
+    {},
+    empty(status === 403 ? "lock" : "warn", title ?? "The request failed", printable(message), actions),
+  );
 }
 
 /** @param {[string, Child][]} entries An entry without a value is left out. */
 export const facts = (entries) =>
-  h("dl.facts", {}, entries.map(([name, value]) => value && h("div", {}, h("dt", {}, name), h("dd", {}, value))));
+  h(
+    "dl.facts",
+    {},
+    entries.map(([name, value]) => value && h("div", {}, h("dt", {}, name), h("dd", {}, value))),
+  );
 
 /** @param {Child} label @param {string} text @param {number} share From 0 to 1. */
 export const gauge = (label, text, share) =>
-  h("label.gauge", {}, h("span", {}, label), muted(text), h("progress", { value: share || 0, class: share >= 0.9 && "full" }));
+  h(
+    "label.gauge",
+    {},
+    h("span", {}, label),
+    muted(text),
+    h("progress", { value: share || 0, class: share >= 0.9 && "full" }),
+  );
 
 /** @param {string} label @param {[string, string, boolean][]} entries Text, URL and whether it is the current one. */
 export const tabs = (label, entries) =>
-  h("nav.tabs", { "aria-label": label }, entries.map(([text, href, isCurrent]) => h("a", { href, "aria-current": isCurrent }, text)));
+  h(
+    "nav.tabs",
+    { "aria-label": label },
+    entries.map(([text, href, isCurrent]) => h("a", { href, "aria-current": isCurrent }, text)),
+  );
 
 /** @param {string} text @param {(() => void) | false} previous @param {(() => void) | false} next */
 export const pager = (text, previous, next) =>
-  (previous || next) && h("footer", {}, muted(text), h("div.actions", {}, button("Previous", previous), button("Next", next)));
+  (previous || next) &&
+  h("footer", {}, muted(text), h("div.actions", {}, button("Previous", previous), button("Next", next)));
 
 /**
  * @template Row
@@ -97,7 +124,13 @@ export function table(label, rows, columns) {
   const head = columns.map(({ title, number, sorted }) =>
     h("th", { scope: "col", class: number && "number", "aria-sort": sorted && "descending" }, title),
   );
-  const body = rows.map((row) => h("tr", {}, columns.map(({ cell, number }) => h("td", { class: number && "number" }, cell(row)))));
+  const body = rows.map((row) =>
+    h(
+      "tr",
+      {},
+      columns.map(({ cell, number }) => h("td", { class: number && "number" }, cell(row))),
+    ),
+  );
   const element = h("table", {}, h("thead", {}, h("tr", {}, head)), h("tbody", {}, body));
   return h("div.scroll", { tabindex: 0, role: "group", "aria-label": label }, element);
 }

@@ -43,6 +43,11 @@ impl HttpOptions {
 }
 
 fn admin(config: &Config) -> io::Result<Endpoint> {
+    if config.console().is_some() && !config.admin.force_https && !config.admin.address.is_loopback() {
+        tracing::warn!(
+            "the web console accepts passwords over plain HTTP; set admin.forceHttps=true or admin.serverAddress=127.0.0.1"
+        );
+    }
     Ok(Endpoint {
         name: "AdminServer",
         keys: "admin.serverAddress and admin.serverPort",

@@ -41,11 +41,13 @@ pub(super) struct Logins {
 struct Login {
     user: String,
     ids: Vec<Id>,
+    /// Otherwise the login adds an identity, as `addauth` does, but does not grant access to the console.
+    is_verified: bool,
     expires: Instant,
 }
 
 impl Logins {
-    fn add(&self, user: &str, ids: Vec<Id>, now: Instant) -> Result<String> {
+    fn add(&self, login: Login) -> Result<String> {
         let mut secret = [0; 24];
         getrandom::fill(&mut secret).map_err(Failure::internal)?;
         let token = BASE64_STANDARD.encode(secret);
@@ -54,7 +56,7 @@ impl Logins {
             let oldest = logins.values().map(|login| login.expires).min();
             logins.retain(|_, login| Some(login.expires) != oldest);
         }
-        logins.insert(token.clone(), Login { user: user.to_owned(), ids, expires: now + LIFETIME });
+        logins.insert(token.clone(), login);
         Ok(token)
     }
 
@@ -88,18 +90,21 @@ fn connection_viewer(console: &Console, head: &Parts) -> Result<Viewer> {
     Ok(Viewer { server, name, address, ids })
 }
 
+fn allows_anonymous(console: &Console, head: &Parts) -> bool {
+    // Where every client needs TLS, a local process must not get in without credentials either.
+    let has_plain_port = console.app.backend.reporter.port.address().is_some();
+    !console.options.require_login && has_plain_port && guard::is_local(caller(head).address, &head.headers)
+}
+
 pub(super) fn identify(console: &Console, head: &Parts) -> Result<Viewer> {
     let mut viewer = connection_viewer(console, head)?;
+    let mut is_admitted = viewer.name.is_some() || allows_anonymous(console, head);
     if let Some(token) = token(head) {
         let login = console.logins.get(token, Instant::now()).ok_or_else(|| unauthorised("your login has expired"))?;
+        is_admitted |= login.is_verified;
         viewer.name = Some(login.user);
         viewer.ids.extend(login.ids);
     }
-    // Where every client needs TLS, a local process must not get in without credentials either.
-    let allows_anonymous = !console.options.require_login
-        && console.app.backend.reporter.port.address().is_some()
-        && guard::is_local(caller(head).address, &head.headers);
-    let is_admitted = viewer.name.is_some() || allows_anonymous;
     if is_admitted && auth::meets_enforcement(&viewer.server.options.auth, &viewer.ids) {
         Ok(viewer)
     } else {
@@ -119,22 +124,22 @@ pub(super) async fn log_in(console: &Console, head: &Parts, body: Body) -> Resul
     if from_here >= FAILURES_MAX || failures.len() >= FAILURES_TOTAL_MAX {
         return Err(Failure::new(StatusCode::TOO_MANY_REQUESTS, "too many failed logins; try again in a minute"));
     }
-    let ids = verify(console, user, password, address).await;
-    if ids.is_empty() {
+    let login = verify(console, user, password, address).await;
+    let has_users = !console.options.users.is_empty() || console.app.backend.reporter.port.sasl.is_some();
+    if !login.is_verified && (has_users || login.ids.is_empty() || !allows_anonymous(console, head)) {
         failures.push((address, Instant::now()));
         tracing::warn!("console login as {user:?} from {address} failed");
         return Err(unauthorised("unknown user or wrong password"));
     }
-    if !auth::meets_enforcement(&server.options.auth, &[connection_ids, ids.clone()].concat()) {
+    if !auth::meets_enforcement(&server.options.auth, &[connection_ids, login.ids.clone()].concat()) {
         return Err(forbidden("this user's authentication scheme is not in enforce.auth.schemes"));
     }
     tracing::info!("console login as {user:?} from {address}");
-    Ok(json!({ "token": console.logins.add(user, ids, Instant::now())? }))
+    Ok(json!({ "token": console.logins.add(login)? }))
 }
 
-/// The identities that a password proves. The digest scheme accepts any password, so its identity counts only if the
-/// operator has named it.
-async fn verify(console: &Console, user: &str, password: &str, address: IpAddr) -> Vec<Id> {
+/// The digest scheme accepts any password, so its identity counts as verified only if the operator has named it.
+async fn verify(console: &Console, user: &str, password: &str, address: IpAddr) -> Login {
     let server = console.server().clone();
     let root_acl =
         console.on_worker(move |_| server.handover.read().tree.node("/").map(|root| root.acl().clone())).await;
@@ -146,10 +151,12 @@ async fn verify(console: &Console, user: &str, password: &str, address: IpAddr) 
     };
     let mut ids = Vec::new();
     auth::authenticate(options, Some("digest"), Some(format!("{user}:{password}").as_bytes()), address, &mut ids);
-    if !ids.iter().any(is_named) {
-        ids.clear();
+    let sasl_id = console.app.backend.reporter.port.verify_sasl_password(user, password);
+    let is_verified = sasl_id.is_some() || ids.iter().any(is_named);
+    if let Some(id) = sasl_id {
+        auth::add_sasl_ids(options, &id, &mut ids);
     }
-    ids
+    Login { user: user.to_owned(), ids, is_verified, expires: Instant::now() + LIFETIME }
 }
 
 pub(super) fn log_out(console: &Console, head: &Parts) -> Value {
@@ -164,7 +171,10 @@ mod tests {
     #[test]
     fn logins_expire_and_the_oldest_makes_room() {
         let (logins, start) = (Logins::default(), Instant::now());
-        let add = |n| logins.add("app", Vec::new(), start + Duration::from_millis(n as u64)).unwrap();
+        let add = |n| {
+            let expires = start + LIFETIME + Duration::from_millis(n as u64);
+            logins.add(Login { user: "app".into(), ids: Vec::new(), is_verified: true, expires }).unwrap()
+        };
         let tokens: Vec<String> = (0..=LOGINS_MAX).map(add).collect();
         assert!(logins.get(&tokens[0], start).is_none());
         assert!(logins.get(&tokens[1], start + LIFETIME).is_some());
