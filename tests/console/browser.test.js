@@ -102,7 +102,7 @@ test("the ensemble page shows roles, versions, certificates and live plots", asy
     await see("3 of 3 voters");
     await see(/^[1-9]/, region("Transactions per second").locator("strong"));
     await see(/\d m?s/, region("Request latency").locator("strong"));
-    if (UPDATE_DOCS) await page.waitForTimeout(28_500);
+    if (UPDATE_DOCS) await page.waitForTimeout(29_500);
     await publish("ensemble");
   });
   await see("Leader", member(await withMode("leader")));
