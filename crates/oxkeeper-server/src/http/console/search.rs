@@ -18,6 +18,8 @@ const RANKS: usize = 25;
 const TEXT_BYTES_MAX: usize = 1024;
 /// Of one node's data. It bounds the hold of the lock where `jute.maxbuffer` is raised.
 const SEARCHED_BYTES_MAX: usize = 1 << 20;
+/// Small enough that the lower-case copy stays in the CPU cache and causes no page faults under the lock.
+const CHUNK_BYTES: usize = 16 << 10;
 const EXCERPT_MARGIN: usize = 48;
 
 /// Visits slots from the request's cursor on, until `visit` returns false. Returns the progress fields of the response.
@@ -82,10 +84,13 @@ impl<'a> Pattern<'a> {
     }
 
     fn find(&mut self, bytes: &[u8]) -> Option<usize> {
-        self.lowered.clear();
-        self.lowered.extend_from_slice(&bytes[..bytes.len().min(SEARCHED_BYTES_MAX)]);
-        self.lowered.make_ascii_lowercase();
-        self.finder.find(&self.lowered)
+        (0..bytes.len().min(SEARCHED_BYTES_MAX)).step_by(CHUNK_BYTES).find_map(|start| {
+            let end = bytes.len().min(start + CHUNK_BYTES + self.finder.needle().len());
+            self.lowered.clear();
+            self.lowered.extend_from_slice(&bytes[start..end]);
+            self.lowered.make_ascii_lowercase();
+            Some(start + self.finder.find(&self.lowered)?)
+        })
     }
 
     /// Whether the path has a match that ends in its last name. Otherwise a hit would drown among its descendants.
@@ -174,6 +179,13 @@ mod tests {
             ["topics", "/rders", "orders/", "käfka/orders", "xfka/topics/o", "a/käfka/topics/o", "//käfka/topics/"]
         {
             assert!(!matches(text), "{text}");
+        }
+    }
+
+    #[test]
+    fn a_match_may_span_two_chunks() {
+        for at in CHUNK_BYTES - 4..CHUNK_BYTES + 2 {
+            assert_eq!(Pattern::new("abc").find(format!("{}aBc", "-".repeat(at)).as_bytes()), Some(at));
         }
     }
 
