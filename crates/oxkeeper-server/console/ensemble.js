@@ -58,7 +58,7 @@ function totals(ensemble) {
     ["Data", size(ensemble.dataBytes)],
     ["Sessions", count(ensemble.sessions)],
     ["Ephemerals", count(ensemble.ephemerals)],
-    [`Watches on ${serverName(ensemble).toLowerCase()}`, count(ensemble.watches)],
+    ["Local watches", count(ensemble.watches)],
   ]);
   return h("div.totals", {}, entries);
 }
