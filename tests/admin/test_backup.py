@@ -86,6 +86,15 @@ def test_failed_snapshot(scope):
     equal(server.snapshot(), server.snapshot())
 
 
+def test_every_permission_is_required(scope):
+    server = Server(scope).start().ready()
+    client, snapshot = server.client(), server.snapshot()
+    for missing in (1, 2, 4, 8, 16):  # ADMIN last, because setting the ACL needs it
+        client.protect_root((31 - missing, "world", "anyone"))
+        server.command("snapshot", ROOT).expect(403)
+        server.restore(snapshot).expect(403)
+
+
 def test_forwarded_for_counts_only_if_trusted(scope):
     for trusted, status in (("false", 403), ("true", 200)):
         server = Server(scope, f"IPAuthenticationProvider.usexforwardedfor={trusted}").start().ready()

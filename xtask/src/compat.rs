@@ -50,6 +50,7 @@ pub fn check(root: &Path) -> Vec<String> {
             }
         }
     }
+    check_advisories(root, &mut findings);
     check_counts(root, &verdicts, &mut findings);
     for (prefix, last) in IDS {
         let missing: Vec<String> =
@@ -59,6 +60,17 @@ pub fn check(root: &Path) -> Vec<String> {
         }
     }
     findings
+}
+
+/// Every advisory on the security page names tests that exist.
+fn check_advisories(root: &Path, findings: &mut Vec<String>) {
+    let page = fs::read_to_string(root.join("docs/SECURITY.md")).unwrap_or_default();
+    for row in page.lines().filter(|line| line.starts_with("| CVE-")) {
+        let tests: Vec<_> = row.split('`').filter_map(|text| text.split_once("::")).collect();
+        let faults = tests.iter().filter_map(|(file, name)| shown::fault(root, file, name));
+        let faults = faults.chain(tests.is_empty().then(|| format!("no test in {row}")));
+        findings.extend(faults.map(|fault| format!("docs/SECURITY.md: {fault}")));
+    }
 }
 
 fn check_row(root: &Path, place: &str, cells: &[&str], findings: &mut Vec<String>) {

@@ -2,10 +2,10 @@
 
 use crate::arguments::Arguments;
 use crate::command::{Needs, Origin, Table};
-use crate::failure::{EXIT_NOT_FOUND, Failure, Outcome, keeper_error};
+use crate::failure::{EXIT_NOT_FOUND, Failure, Outcome};
 use crate::shell::Shell;
 use crate::{signals, terminal};
-use oxkeeper_client::{ErrorCode, SessionState};
+use oxkeeper_client::SessionState;
 
 /// Runs what was typed, keeps it, and remembers its exit code. Nothing happens for a line without words.
 pub async fn execute(shell: &mut Shell, table: Table, line: &str) {
@@ -59,7 +59,7 @@ pub async fn run(shell: &mut Shell, table: Table, words: &[String]) -> Outcome {
     if command.needs == Needs::Session && state.is_final() {
         if state == SessionState::AuthFailed {
             let path = rest.iter().find(|word| word.starts_with('/')).map_or("", String::as_str);
-            return Err(Failure::new(keeper_error(ErrorCode::AuthFailed, path)));
+            return Err(Failure::of(shell.client().ended().await, path));
         }
         // ZooKeeper's commands succeed here, but a skipped export or lock must not.
         if command.origin == Origin::Ours {

@@ -84,7 +84,7 @@ fn plain(path: &Path, text: &str, environment: &Environment) -> Result<Changes, 
             None => {
                 let problem = format!("{}:{}: only NAME=value lines work without a shell", path.display(), at + 1);
                 // The property may be a security setting.
-                if line.contains("-Dzookeeper.") {
+                if line.contains("-Dzookeeper.") || line.contains("-Djava.security.") {
                     return Err(fail(&format!("{problem}; simplify this line, or move its properties to zoo.cfg")));
                 }
                 note(&format!("{problem}; skipping this line"));

@@ -44,7 +44,7 @@ pub fn of_server(environment: &Environment, config: &ZooCfg) -> Result<Tls, Stri
     finish(probe).map(Some)
 }
 
-fn flags(environment: &Environment, variables: [&str; 2]) -> Result<BTreeMap<String, String>, String> {
+pub(crate) fn flags(environment: &Environment, variables: [&str; 2]) -> Result<BTreeMap<String, String>, String> {
     jvm::properties(variables, &[], &|name| environment.value(name)).map_err(|error| error.to_string())
 }
 

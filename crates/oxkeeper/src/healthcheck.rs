@@ -14,6 +14,9 @@ pub struct HealthcheckArguments {
     /// Check that it serves clients, which needs a quorum
     #[arg(long)]
     ready: bool,
+    /// Check that it accepts a SASL login: as in the shell, or else from CLIENT_JVMFLAGS
+    #[arg(long, conflicts_with = "live")]
+    login: Option<Option<String>>,
     /// Its configuration [default: as for zkServer.sh]
     #[arg(long, value_name = "ZOO_CFG")]
     config: Option<PathBuf>,
@@ -23,6 +26,11 @@ pub struct HealthcheckArguments {
 }
 
 pub fn run(arguments: HealthcheckArguments) -> ExitCode {
+    let timeout = Duration::from_secs(arguments.timeout);
+    if let Some(login) = arguments.login {
+        // SAFETY: `main` has started no thread.
+        return unsafe { health::run_with_login(login.as_deref(), arguments.config, timeout) };
+    }
     let question = if arguments.ready { Question::Ready } else { Question::Live };
-    health::run(question, arguments.config, Duration::from_secs(arguments.timeout))
+    health::run(question, arguments.config, timeout)
 }

@@ -119,6 +119,35 @@ fn reports_properties_that_only_the_running_server_has() {
 }
 
 #[test]
+fn judges_the_sasl_set_up() {
+    use crate::login::{JAAS, PROVIDER};
+    let scratch = Scratch::new("check-sasl");
+    let jaas = scratch.0.join("jaas.conf");
+    fs::write(&jaas, JAAS).unwrap();
+    fs::set_permissions(&jaas, std::os::unix::fs::PermissionsExt::from_mode(0o644)).unwrap();
+    let lines = format!("{PROVIDER}\njava.security.auth.login.config={}\n", jaas.display());
+    let config = scratch.config(&lines);
+    check(&config)
+        .expect("ok sasl", "DIGEST-MD5")
+        .expect("warn sasl", "anonymous")
+        .expect("warn sasl", "world-readable");
+
+    let trio = Trio::new("check-quorum-sasl", |_, text, _| {
+        format!(
+            "{text}\n{lines}quorum.auth.enableSasl=true\nquorum.auth.server.saslLoginContext=Server\n\
+             quorum.auth.learner.saslLoginContext=Client\n"
+        )
+    });
+    let warns = || check(&trio.config(1)).rows.iter().any(|row| row.contains("would reject this server"));
+    assert!(!warns());
+    fs::write(&jaas, JAAS.replacen("hunter2", "changed", 1)).unwrap();
+    assert!(warns());
+
+    fs::write(&jaas, JAAS.replace("username=", "username ")).unwrap();
+    check(&config).expect("fail", "line 3");
+}
+
+#[test]
 fn judges_settings_stores_and_directories() {
     let scratch = Scratch::new("check-settings");
     let jaas = scratch.0.join("jaas.conf");

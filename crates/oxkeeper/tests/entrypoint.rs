@@ -143,6 +143,76 @@ fn the_scripts_of_bitnami_start_a_server_and_find_it_healthy() {
     assert!(text(&refused).contains("ALLOW_ANONYMOUS_LOGIN"), "{}", text(&refused));
 }
 
+/// A container's server, killed on drop.
+struct Container(Child);
+
+impl Drop for Container {
+    fn drop(&mut self) {
+        // It may have exited already.
+        let _ = self.0.kill().and_then(|()| self.0.wait());
+    }
+}
+
+fn shared_dir(path: &Path) -> &str {
+    std::fs::create_dir_all(path).unwrap();
+    std::fs::set_permissions(path, std::fs::Permissions::from_mode(0o777)).unwrap();
+    path.to_str().unwrap()
+}
+
+#[test]
+fn bitnami_variables_secure_an_ensemble() {
+    let roots = ["1", "2"].map(|id| (id, Scratch::new(&format!("entrypoint-sasl-{id}"))));
+    let ports = free_ports(6);
+    let conf = "opt/bitnami/zookeeper/conf";
+    let servers = format!("127.0.0.1:{}:{},127.0.0.1:{}:{}", ports[2], ports[3], ports[4], ports[5]);
+    let _containers = Vec::from_iter(roots.iter().zip(&ports).map(|((id, root), port)| {
+        shared_dir(&root.0.join(conf));
+        std::fs::write(root.0.join("passwords"), "hunter2\"\\n,other\n").unwrap();
+        let variables = [
+            ("ZOO_SERVER_ID", *id),
+            ("ZOO_SERVERS", &servers),
+            ("ZOO_PORT_NUMBER", &port.to_string()),
+            ("ZOO_PRE_ALLOC_SIZE", "64"),
+            ("ZOO_ENABLE_AUTH", "yes"),
+            ("ZOO_SERVER_USERS", "ann, bob"),
+            ("ZOO_SERVER_PASSWORDS_FILE", "/passwords"),
+            ("ZOO_CLIENT_USER", "bob"),
+            ("ZOO_CLIENT_PASSWORD", "other"),
+            ("ZOO_ENABLE_QUORUM_AUTH", "yes"),
+            ("ZOO_QUORUM_SERVER_USERS", "peer"),
+            ("ZOO_QUORUM_SERVER_PASSWORDS", "hunter2"),
+            ("ZOO_QUORUM_LEARNER_USER", "peer"),
+            ("ZOO_QUORUM_LEARNER_PASSWORD", "hunter2"),
+        ];
+        Container(start(&root.0, "entrypoint.sh", &variables, &["/run.sh"]))
+    }));
+    let root = &roots[0].1.0;
+    eventually("the ACLs are set", || read(root, "log").contains("restricted /zookeeper/quota"));
+    let (conf, address) = (root.join(conf), format!("127.0.0.1:{}", ports[0]));
+    let get_acl = |option| {
+        let words = ["-server", &address, option, "getAcl", "/"];
+        text(&called_as("zkCli.sh", &[("ZOOCFGDIR", conf.to_str().unwrap())], &words).output().unwrap())
+    };
+    assert_eq!(get_acl("--quiet"), "'sasl,'ann\n: cdrwa\n'sasl,'bob\n: cdrwa\n");
+    assert!(get_acl("-Dzookeeper.sasl.client=false").contains("failed to authenticate"));
+    assert!(read(&conf, "zoo.cfg").contains("\nquorum.auth.serverRequireSasl=true\n"));
+    assert_eq!(conf.join("zoo_jaas.conf").metadata().unwrap().mode() & 0o077, 0);
+    assert!(!read(root, "log").contains("hunter2"));
+}
+
+#[test]
+fn official_variables_enable_sasl() {
+    let scratch = Scratch::new("entrypoint-official-sasl");
+    let conf = scratch.0.join("conf");
+    let flags = format!("-Djava.security.auth.login.config={}/jaas.conf", shared_dir(&conf));
+    std::fs::write(conf.join("jaas.conf"), crate::login::JAAS).unwrap();
+    let servers = format!("server.1=localhost:2888:3888;127.0.0.1:{}", free_ports(1)[0]);
+    let variables = [("JVMFLAGS", &*flags), ("ZOO_SERVERS", &servers), ("ZOO_CFG_EXTRA", crate::login::PROVIDER)];
+    let _container = Container(start(&scratch.0, "docker-entrypoint.sh", &variables, &[]));
+    let mut probe = called_as("oxkeeper", &variables, &["healthcheck", "--login"]);
+    eventually("the login works", || probe.env("ZOOCFGDIR", &conf).output().unwrap().status.success());
+}
+
 #[test]
 fn a_server_without_a_quorum_is_alive_and_not_ready() {
     let mut trio = Trio::new("healthcheck", |_, text, _| text);

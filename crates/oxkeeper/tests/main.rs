@@ -1,5 +1,6 @@
 //! Tests that run the binary. They form one test target, so that their helpers are compiled and linked once.
 
+mod advisories;
 mod audit;
 mod bad_input;
 mod bad_peers;
@@ -14,6 +15,7 @@ mod file_check;
 mod file_tools;
 mod help;
 mod kept_nodes;
+mod login;
 mod observer_masters;
 mod pictures;
 mod processes;

@@ -135,7 +135,7 @@ const REST: [OptionDef; 45] = [
     g("sasl.clientconfig", text("Client"), "Section of the JAAS file of a client.").client(),
     g("sasl.client.username", text("zookeeper"), "First part of the server's principal.").client(),
     g("sasl.client.canonicalize.hostname", flag(true), "Use the server's canonical name.").client(),
-    g("sasl.client.allowReverseDnsLookup", flag(false), "Use reverse DNS for the server's name.").client(),
+    g("sasl.client.allowReverseDnsLookup", flag(true), "Use reverse DNS for the server's name.").client(),
     g("server.principal", TEXT, "The server's principal.").client(),
     g("server.realm", TEXT, "Realm of the server's principal.").client(),
     d("java.security.auth.login.config", path(), "The JAAS file, which enables SASL."),

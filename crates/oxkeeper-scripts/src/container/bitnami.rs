@@ -1,9 +1,7 @@
 //! The variables of Bitnami's ZooKeeper image, and the configuration that its scripts write from them. Must not know files, but for
 //! those that a variable `..._FILE` names.
-//!
-//! What those scripts ask of a server and ours has not yet (SASL) is refused here: such a server would let in whom its owner wants to
-//! keep out.
 
+use super::bitnami_auth;
 use super::plan::Plan;
 use super::variables::Variables;
 use oxkeeper_config::read_text;
@@ -65,10 +63,6 @@ const STORES: [(&str, &str, bool); 6] = [
     ("trustStore.password", "TRUSTSTORE_PASSWORD", false),
 ];
 
-/// Switches for what a server cannot do yet, and what that is.
-const NOT_YET: &[(&str, &str)] =
-    &[("ZOO_ENABLE_AUTH", "SASL for clients"), ("ZOO_ENABLE_QUORUM_AUTH", "SASL between servers")];
-
 /// Their values may stand in the file that the variable with `_FILE` behind the name tells of.
 const OTHERS_FROM_FILES: &[&str] = &[
     "ZOO_SERVERS",
@@ -109,7 +103,7 @@ pub fn plan(mut variables: Variables) -> Result<Plan, String> {
         file.set(key, variables.value(variable).unwrap_or(default));
     }
     for (key, variable) in SWITCHES {
-        file.set(key, if is_yes(&variables, variable) { "true" } else { "false" });
+        file.set(key, if variables.is_yes(variable) { "true" } else { "false" });
     }
     for (key, value) in servers(variables.value("ZOO_SERVERS").unwrap_or_default(), port)? {
         file.set(&key, &value);
@@ -117,7 +111,7 @@ pub fn plan(mut variables: Variables) -> Result<Plan, String> {
     for (key, value) in tls(&variables)? {
         file.set(&key, value);
     }
-    if is_yes(&variables, "ZOO_ENABLE_PROMETHEUS_METRICS") {
+    if variables.is_yes("ZOO_ENABLE_PROMETHEUS_METRICS") {
         file.set("metricsProvider.className", "org.apache.zookeeper.metrics.prometheus.PrometheusMetricsProvider");
         file.set("metricsProvider.httpPort", variables.value("ZOO_PROMETHEUS_METRICS_PORT_NUMBER").unwrap_or("7000"));
         file.set("metricsProvider.exportJvmInfo", "true");
@@ -135,7 +129,12 @@ pub fn plan(mut variables: Variables) -> Result<Plan, String> {
         data_dir,
         log_dir,
         zoo_cfg: file.text(),
-        always: peer_type.map(|value| ("peerType", value)).into_iter().collect(),
+        always: peer_type
+            .map(|value| ("peerType", value))
+            .into_iter()
+            .chain(bitnami_auth::settings(&variables))
+            .collect(),
+        auth: bitnami_auth::credentials(&variables)?,
         my_id: variables.value("ZOO_SERVER_ID").unwrap_or("1").to_owned(),
         only_into_empty: true,
         exports: exports(&variables),
@@ -146,21 +145,13 @@ pub fn plan(mut variables: Variables) -> Result<Plan, String> {
 fn refuse(variables: &Variables) -> Result<(), String> {
     for name in ["ZOO_ENABLE_AUTH", "ZOO_ENABLE_QUORUM_AUTH", "ZOO_TLS_CLIENT_ENABLE", "ZOO_TLS_QUORUM_ENABLE"] {
         let value = variables.or(name, "");
-        if !is_yes(variables, name)
-            && !matches!(value.trim().to_lowercase().as_str(), "" | "0" | "no" | "false" | "off")
+        if !variables.is_yes(name) && !matches!(value.trim().to_lowercase().as_str(), "" | "0" | "no" | "false" | "off")
         {
             return Err(format!("{name}: expected yes or no, got {value:?}"));
         }
     }
-    if let Some((name, what)) = NOT_YET.iter().find(|(name, _)| is_yes(variables, name)) {
-        return Err(format!(
-            "{name}={} requires {what}, which is not supported yet: the server would be unprotected; unset the variable \
-             and restrict network access instead",
-            variables.or(name, "")
-        ));
-    }
-    if !["ALLOW_ANONYMOUS_LOGIN", "ALLOW_EMPTY_PASSWORD"].iter().any(|name| is_yes(variables, name)) {
-        return Err("authentication is disabled; set ALLOW_ANONYMOUS_LOGIN=yes to allow anonymous clients".into());
+    if !["ZOO_ENABLE_AUTH", "ALLOW_ANONYMOUS_LOGIN", "ALLOW_EMPTY_PASSWORD"].iter().any(|name| variables.is_yes(name)) {
+        return Err("authentication is disabled; set ZOO_ENABLE_AUTH=yes, or ALLOW_ANONYMOUS_LOGIN=yes to allow anonymous clients".into());
     }
     Ok(())
 }
@@ -195,7 +186,7 @@ fn servers(list: &str, client_port: &str) -> Result<Vec<(String, String)>, Strin
 fn tls(variables: &Variables) -> Result<Vec<(String, &str)>, String> {
     let mut entries = Vec::new();
     for (begin, auth, prefix) in TLS {
-        if !is_yes(variables, &format!("{begin}_ENABLE")) {
+        if !variables.is_yes(&format!("{begin}_ENABLE")) {
             continue;
         }
         match prefix {
@@ -233,7 +224,7 @@ fn peer_type(variables: &Variables) -> Result<Option<String>, String> {
 /// The command is given what these scripts write into `java.env`, and the level of the log.
 fn exports(variables: &Variables) -> Vec<(&'static str, String)> {
     // Servers look at the names in each other's certificates only without this mode.
-    let fips = if variables.value("ZOO_FIPS_MODE").is_some() && !is_yes(variables, "ZOO_FIPS_MODE") {
+    let fips = if variables.value("ZOO_FIPS_MODE").is_some() && !variables.is_yes("ZOO_FIPS_MODE") {
         " -Dzookeeper.fips-mode=false"
     } else {
         ""
@@ -248,25 +239,26 @@ fn exports(variables: &Variables) -> Vec<(&'static str, String)> {
 /// if it may hold a security setting.
 fn read_files(variables: &mut Variables) -> Result<Vec<String>, String> {
     let keys = KEYS.iter().map(|(_, variable, _)| *variable).chain(SWITCHES.iter().map(|(_, variable)| *variable));
-    let switches = NOT_YET.iter().map(|(variable, _)| *variable);
+    let credentials = bitnami_auth::CREDENTIALS.as_flattened();
     let mut notes = Vec::new();
-    for name in keys.chain(switches).chain(ITS_OWN.iter().copied()).chain(OTHERS_FROM_FILES.iter().copied()) {
+    for name in
+        keys.chain(credentials.iter().copied()).chain(ITS_OWN.iter().copied()).chain(OTHERS_FROM_FILES.iter().copied())
+    {
         let Some(path) = variables.value(&format!("{name}_FILE")).map(str::to_owned) else {
             continue;
         };
         match read_text(&variables.below_root(&path)).and_then(|text| text.ok_or(ErrorKind::NotFound.into())) {
             Ok(text) => variables.set(name, text.replace("\r\n", "\n").trim_end_matches('\n').to_owned()),
-            Err(error) if ["AUTH", "TLS", "FIPS", "JVMFLAGS"].iter().any(|part| name.contains(part)) => {
+            Err(error)
+                if credentials.contains(&name)
+                    || ["AUTH", "TLS", "FIPS", "JVMFLAGS"].iter().any(|part| name.contains(part)) =>
+            {
                 return Err(format!("{name}_FILE={path}: {error}; mount a readable file there, or unset the variable"));
             }
             Err(error) => notes.push(format!("{name}_FILE={path} is ignored: {error}")),
         }
     }
     Ok(notes)
-}
-
-fn is_yes(variables: &Variables, name: &str) -> bool {
-    matches!(variables.or(name, "").to_lowercase().as_str(), "1" | "yes" | "true")
 }
 
 /// Lines of a configuration. A key has one: the last word counts, in the place of the first.

@@ -171,10 +171,13 @@ pub fn from_host_name(name: &str, offset: &str) -> Result<String, String> {
     })
 }
 
-/// Nothing but what file systems put there.
-fn is_empty(dir: &Path) -> io::Result<bool> {
+/// Nothing but what file systems put there, or an interrupted first start.
+pub fn is_empty(dir: &Path) -> io::Result<bool> {
     let entries = std::fs::read_dir(dir)?.collect::<io::Result<Vec<_>>>()?;
-    Ok(entries.iter().map(|entry| entry.file_name()).all(|name| name == "lost+found" || name == ".snapshot"))
+    Ok(entries
+        .iter()
+        .map(|entry| entry.file_name())
+        .all(|name| name == "lost+found" || name == ".snapshot" || name == super::root_acl::MARKER))
 }
 
 /// The reference's log settings make this file at every start. Nobody needs it to be there, so a failure is none.

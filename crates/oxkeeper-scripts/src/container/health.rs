@@ -6,6 +6,8 @@ use crate::environment::Environment;
 use crate::four_letter::{self, Tls};
 use crate::zoo_cfg::ZooCfg;
 use crate::{fail, note, say, tls};
+use oxkeeper_client::Login;
+use oxkeeper_config::jvm;
 use std::io::{self, ErrorKind};
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -28,15 +30,9 @@ const NOT_SERVING: &str = "not currently serving requests";
 
 /// `config` is the path of a zoo.cfg; without one it is that of the surroundings, as for `zkServer.sh`.
 pub fn run(question: Question, config: Option<PathBuf>, patience: Duration) -> ExitCode {
-    let (environment, config) = match config {
-        Some(config) => (Environment::new(Vec::new()), config),
-        None => match Environment::read(Vec::new()) {
-            Ok(environment) => {
-                let config = environment.config(None).into();
-                (environment, config)
-            }
-            Err(code) => return code,
-        },
+    let (environment, config) = match locate(config) {
+        Ok(found) => found,
+        Err(code) => return code,
     };
     let zoo_cfg = match ZooCfg::read(&config) {
         Ok(zoo_cfg) => zoo_cfg,
@@ -51,6 +47,40 @@ pub fn run(question: Question, config: Option<PathBuf>, patience: Duration) -> E
         }
         Some(port) => ask(question, &port, &None, patience),
     };
+    report(healthy)
+}
+
+/// Checks that the server is ready and accepts a SASL login: that of a `--login` option, or else of the JAAS properties.
+///
+/// # Safety
+///
+/// No other thread may be running, because this may set `KRB5_CONFIG`.
+pub unsafe fn run_with_login(option: Option<&str>, config: Option<PathBuf>, patience: Duration) -> ExitCode {
+    let (environment, config) = match locate(config) {
+        Ok(found) => found,
+        Err(code) => return code,
+    };
+    let logged_in = tls::flags(&environment, jvm::CLIENT).and_then(|properties| {
+        // SAFETY: guaranteed by the caller.
+        unsafe { oxkeeper_client::login::export_krb5_config(&properties) };
+        let login = Login::resolve(option, &properties).map_err(|error| error.to_string())?;
+        let login = login.ok_or("--login needs a value, or a JAAS file with a Client section in CLIENT_JVMFLAGS")?;
+        // Only a server with a quorum grants this session.
+        super::session::run(&environment, &config, login, patience, |_| Ok(()))
+    });
+    report(logged_in.map(|()| "ready: logged in".into()))
+}
+
+fn locate(config: Option<PathBuf>) -> Result<(Environment, PathBuf), ExitCode> {
+    if let Some(config) = config {
+        return Ok((Environment::new(Vec::new()), config));
+    }
+    let environment = Environment::read(Vec::new())?;
+    let config = environment.config(None).into();
+    Ok((environment, config))
+}
+
+fn report(healthy: Result<String, String>) -> ExitCode {
     match healthy {
         Ok(state) => {
             say(&format!("{state}\n"));

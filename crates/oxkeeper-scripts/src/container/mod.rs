@@ -4,13 +4,17 @@
 //! `--root DIR` as the first words puts DIR before every path, so that it can be tried without a container.
 
 mod bitnami;
+mod bitnami_auth;
 mod files;
 pub mod health;
 mod hooks;
+mod jaas_file;
 mod official;
 mod persistent_config;
 mod plan;
 mod program;
+mod root_acl;
+mod session;
 #[cfg(test)]
 mod tests;
 mod variables;
@@ -63,6 +67,11 @@ fn enter(mut words: Vec<String>, own_names: &[&str], is_bitnami: bool) -> ExitCo
     let name = Path::new(&words[0]).file_name().and_then(|name| name.to_str()).unwrap_or_default();
     let is_server = matches!(name, "zkServer.sh" | "run.sh");
     let mut variables = Variables::of_process(&root);
+    if let [option, server_pid] = &words[..]
+        && option == root_acl::OPTION
+    {
+        return bitnami::plan(variables).map_or_else(|error| fail(&error), |plan| root_acl::run(&plan, server_pid));
+    }
     let mut environment = Environment::new(words.clone());
     if is_server && program::is_root() {
         // As in the official image: everything else happens as the user that serves, in a second turn.
@@ -84,6 +93,12 @@ fn enter(mut words: Vec<String>, own_names: &[&str], is_bitnami: bool) -> ExitCo
         Err(error) if is_server => return fail(&error),
         Err(error) => note(&error),
     }
+    if is_server
+        && let Err(error) =
+            plan(&variables, is_bitnami).and_then(|plan| root_acl::spawn_if_pending(&plan, &root, &environment))
+    {
+        return fail(&error);
+    }
     Program { words, own_names, own_first, user: None, environment }.become_it()
 }
 
@@ -97,10 +112,20 @@ fn plan(variables: &Variables, is_bitnami: bool) -> Result<Plan, String> {
 
 /// Writes the files. Answers with the variables that the command needs to find them.
 fn prepare(variables: &Variables, is_bitnami: bool, is_server: bool) -> Result<Vec<(&'static str, String)>, String> {
-    let plan = plan(variables, is_bitnami)?;
+    let mut plan = plan(variables, is_bitnami)?;
     plan.notes.iter().for_each(|line| note(line));
     files::make_directories(&plan.directories)?;
-    let conf_dir = files::write_configuration(&plan, &files::spare_dir(variables))?;
+    let spare = files::spare_dir(variables);
+    let jaas =
+        (!plan.auth.jaas.is_empty()).then(|| jaas_file::write(&plan.auth.jaas, &plan.conf_dir, &spare)).transpose()?;
+    plan.always.extend(jaas.as_ref().map(|path| (bitnami_auth::JAAS_KEY, path.display().to_string())));
+    let conf_dir = files::write_configuration(&plan, &spare)?;
+    if let Some(path) = &jaas {
+        // Later commands look in the spare directory only if the usual one has no zoo.cfg.
+        let shell_dir = if plan.conf_dir.join("zoo.cfg").exists() { &plan.conf_dir } else { &conf_dir };
+        jaas_file::offer_to_shell(path, shell_dir);
+    }
+    root_acl::mark_if_new(&plan)?;
     files::write_my_id(&plan, variables)?;
     if is_server {
         files::touch_audit_log(&plan.log_dir);
@@ -108,6 +133,14 @@ fn prepare(variables: &Variables, is_bitnami: bool, is_server: bool) -> Result<V
     // Another configuration that somebody has put there and named counts.
     let named = variables.value("ZOOCFGDIR").map(|dir| variables.below_root(dir));
     let named = named.filter(|dir| dir.join("zoo.cfg").is_file() && !files::is_same(dir, &plan.conf_dir));
+    let uses_other_file = named.is_some() || variables.value("ZOOCFG").is_some_and(|name| name != "zoo.cfg");
+    if uses_other_file && !bitnami_auth::settings(variables).is_empty() {
+        return Err(
+            "ZOO_ENABLE_AUTH and ZOO_ENABLE_QUORUM_AUTH do not apply to the file that ZOOCFGDIR or ZOOCFG names; \
+            configure SASL in that file instead"
+                .into(),
+        );
+    }
     let conf_dir = named.unwrap_or(conf_dir);
     let mut exports = plan.exports;
     if is_server && let Some(copy) = persistent_config::refresh(variables, &conf_dir, &plan.data_dir)? {

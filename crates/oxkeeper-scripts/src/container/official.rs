@@ -32,6 +32,7 @@ pub fn plan(variables: &Variables) -> Plan {
     Plan {
         zoo_cfg: lines.join("\n") + "\n",
         always: Vec::new(),
+        auth: Default::default(),
         my_id: variables.value("ZOO_MY_ID").unwrap_or("1").to_owned(),
         only_into_empty: false,
         directories: vec![data_dir.clone(), data_log_dir, log_dir.clone()],

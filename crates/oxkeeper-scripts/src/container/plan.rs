@@ -1,5 +1,6 @@
 //! What an image's variables ask for, whichever image they are of. Must not know the name of a variable.
 
+use super::bitnami_auth::Auth;
 use std::path::PathBuf;
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -15,6 +16,7 @@ pub struct Plan {
     pub zoo_cfg: String,
     /// Lines that `zoo.cfg` gets even if it was there before.
     pub always: Vec<(&'static str, String)>,
+    pub auth: Auth,
     /// The text of `myid`, which is written only where there is none.
     pub my_id: String,
     /// An id is written only into a directory that is empty.

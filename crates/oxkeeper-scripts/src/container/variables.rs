@@ -27,6 +27,10 @@ impl Variables {
         self.values.get(name).map_or(default, String::as_str)
     }
 
+    pub fn is_yes(&self, name: &str) -> bool {
+        matches!(self.or(name, "").to_lowercase().as_str(), "1" | "yes" | "true")
+    }
+
     pub fn set(&mut self, name: &str, value: String) {
         self.values.insert(name.to_owned(), value);
     }

@@ -234,6 +234,14 @@ fn handshake(client: Options, server: Options) -> [Result<(), String>; 2] {
 }
 
 #[test]
+fn the_reverse_dns_name_of_an_address_is_not_accepted() {
+    let issuer = Issuer::new("reverse");
+    let named = issuer.member("a", &["localhost"]);
+    let [_, accepted] = handshake(named.clone(), Options { client_names: true, ..named });
+    assert!(accepted.unwrap_err().contains("the certificate is for localhost, not for 127.0.0.1"));
+}
+
+#[test]
 fn who_is_not_known_or_not_who_was_meant_is_refused() {
     let (issuer, other) = (Issuer::new("one"), Issuer::new("other"));
     let member = || issuer.member("a", &["localhost"]);

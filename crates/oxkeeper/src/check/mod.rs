@@ -8,6 +8,7 @@ mod ensemble;
 mod host;
 mod jvm;
 mod report;
+mod sasl;
 mod settings;
 
 use clap::Args;
@@ -17,10 +18,10 @@ use std::process::ExitCode;
 
 #[derive(Args)]
 #[command(after_help = "\
-Checks settings, JVM flags, key stores, permissions, the data directory, the open
-file limit, free space, and whether the other servers form a quorum. It is safe
-while a server is running, but needs enough memory to load the data. Run it with
-the user, environment and working directory that the server will have.
+Checks settings, JVM flags, key stores, SASL, permissions, the data directory,
+the open file limit, free space, and whether the other servers form a quorum. It
+is safe while a server is running, but needs enough memory to load the data. Run
+it with the user, environment and working directory that the server will have.
 
 Exit status: 0 go (possibly with warnings), 1 no-go.
 
@@ -57,7 +58,12 @@ fn check_all(arguments: &CheckArguments, report: &mut Report) {
         Ok(config) => config,
         Err(error) => return report.section("config").fail(error),
     };
+    // SAFETY: `main` has started no thread.
+    unsafe { oxkeeper_sasl::export_krb5_config(&config.properties) };
     let settings = settings::check(&config, report);
+    if settings.is_some() {
+        sasl::check(&config, &mut report.section("sasl"));
+    }
     let files = oxkeeper_server::settings::files(&config, oxkeeper_server::util::random::from_system());
     jvm::check(&config, &arguments.properties, &mut report.section("jvm"));
     host::check_permissions(&config, &files.dirs, settings.as_ref(), &mut report.section("permissions"));

@@ -1,0 +1,36 @@
+//! A short authenticated session with the local server.
+
+use crate::environment::Environment;
+use crate::zoo_cfg::ZooCfg;
+use crate::{client_port, tls};
+use oxkeeper_client::blocking::{Client, Options};
+use oxkeeper_client::tls::Tls;
+use oxkeeper_client::{ClientError, Login};
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// Logs in to the server that `config` describes, runs `work` and closes the session.
+pub fn run(
+    environment: &Environment,
+    config: &Path,
+    login: Login,
+    timeout: Duration,
+    work: impl FnOnce(&Client) -> Result<(), ClientError>,
+) -> Result<(), String> {
+    let port =
+        client_port::find(config).found.ok_or_else(|| format!("{}: there is no client port", config.display()))?;
+    // The client adds the timeout to an `Instant`, which must not overflow.
+    let timeout = timeout.min(Duration::from_secs(u32::MAX.into()));
+    let mut options = Options { connect_timeout: timeout, call_timeout: timeout, ..Options::default() };
+    if port.is_secure
+        && let Some(context) = tls::of_script(environment, &ZooCfg::read(config)?)?
+    {
+        options.connector = Arc::new(Tls::with_config(context.client(None)));
+    }
+    let host = port.host.trim_matches(['[', ']']);
+    let address = if host.contains(':') { format!("[{host}]:{}", port.port) } else { format!("{host}:{}", port.port) };
+    Client::connect_with_login(&address, options, login)
+        .and_then(|client| work(&client).and(client.close()))
+        .map_err(|error| error.to_string())
+}

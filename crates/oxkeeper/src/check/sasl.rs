@@ -1,0 +1,85 @@
+//! Checks what a start does not: whether SASL is enforced, whether its secrets are private, and whether the logins work.
+
+use super::report::{Section, Status};
+use oxkeeper_config::{Config, QuorumSasl};
+use oxkeeper_sasl::{Acceptor, Error, Initiator, Jaas, Mechanism, Service};
+use std::os::unix::fs::PermissionsExt;
+use std::path::Path;
+
+const WORLD_READABLE: u32 = 0o004;
+
+/// Expects settings that the server accepts.
+pub fn check(config: &Config, out: &mut Section) {
+    if let Some(path) = &config.security.jaas_file
+        && let Err(error) = check_file(config, path, out)
+    {
+        out.fail(error);
+    }
+    out.otherwise_ok("not configured");
+}
+
+fn check_file(config: &Config, path: &Path, out: &mut Section) -> Result<(), Error> {
+    let jaas = Jaas::load(path, &config.properties)?;
+    let quorum = config.ensemble.as_ref().map(|ensemble| &ensemble.sasl);
+    check_clients(config, &jaas, out)?;
+    match quorum {
+        Some(quorum) if quorum.enabled => check_quorum(quorum, &jaas, out)?,
+        Some(_) => {
+            out.warn("servers do not log in to each other; set quorum.auth.enableSasl unless TLS protects their ports")
+        }
+        None => {}
+    }
+    let names = quorum.into_iter().flat_map(|quorum| [&quorum.server_section, &quorum.learner_section]);
+    let sections = names.chain([&config.security.sasl_server_section]).filter_map(|name| jaas.section(name));
+    let secrets = sections.filter_map(|section| match section.mechanism() {
+        Mechanism::DigestMd5 => Some(path),
+        _ => section.option("keyTab").map(Path::new),
+    });
+    for file in std::collections::BTreeSet::from_iter(secrets) {
+        if file.metadata().is_ok_and(|metadata| metadata.permissions().mode() & WORLD_READABLE != 0) {
+            out.warn(format!("{} holds secrets and is world-readable; run chmod o-r on it", file.display()));
+        }
+    }
+    Ok(())
+}
+
+fn check_clients(config: &Config, jaas: &Jaas, out: &mut Section) -> Result<(), Error> {
+    let security = &config.security;
+    let Some(section) = jaas.section(&security.sasl_server_section) else { return Ok(()) };
+    let acceptor = Acceptor::from_section(section, Service::Client)?;
+    out.ok(format!("clients can log in with {}", acceptor.mechanism()));
+    if !security.session_requires_sasl && security.enforced_schemes.is_none() {
+        out.warn("anonymous clients are admitted too; set sessionRequireClientSASLAuth=true to refuse them");
+    }
+    // An outdated keytab loads, but then rejects every client. Accepting needs no KDC, so this is only a warning.
+    if let (Some(principal), Some(keytab)) =
+        (section.option("principal").filter(|name| *name != "*"), section.option("keyTab"))
+    {
+        report_login(Initiator::keytab(principal, Path::new(keytab)), Status::Warn, out);
+    }
+    Ok(())
+}
+
+fn check_quorum(quorum: &QuorumSasl, jaas: &Jaas, out: &mut Section) -> Result<(), Error> {
+    let acceptor = Acceptor::from_section(jaas.require(&quorum.server_section)?, Service::Quorum)?;
+    out.ok(format!("servers can log in with {}", acceptor.mechanism()));
+    let learner = jaas.require(&quorum.learner_section)?;
+    let option = |key| learner.option(key).unwrap_or_default();
+    if learner.mechanism() == Mechanism::Gssapi {
+        let status = if quorum.learner_requires { Status::Fail } else { Status::Warn };
+        report_login(Initiator::from_section(learner, Service::Quorum), status, out);
+    } else if !acceptor.verify_password(option("username"), option("password")) {
+        out.warn(format!(
+            "a peer with this JAAS file would reject this server: add the user and password of {} to {}",
+            quorum.learner_section, quorum.server_section
+        ));
+    }
+    Ok(())
+}
+
+fn report_login(initiator: Result<Initiator, Error>, on_failure: Status, out: &mut Section) {
+    match initiator.and_then(|initiator| initiator.login()) {
+        Ok(name) => out.ok(format!("{name} has a Kerberos ticket")),
+        Err(error) => out.add(on_failure, error),
+    }
+}
