@@ -91,15 +91,14 @@ impl PeerAuth {
     }
 
     /// Authenticates an accepted connection. While SASL is optional, a peer that sends something else, closes the
-    /// connection or stays silent for `silence` passes unauthenticated.
+    /// connection or stays silent for `silence` passes without an identity.
     pub(crate) fn accept(
         &self,
         handshake: &mut Handshake,
-        address: SocketAddr,
         directory: &Directory,
         silence: Option<Duration>,
-    ) -> io::Result<()> {
-        let Some(sasl) = &self.0 else { return Ok(()) };
+    ) -> io::Result<Option<String>> {
+        let Some(sasl) = &self.0 else { return Ok(None) };
         let (deadline, silence) = (handshake.deadline, silence.filter(|_| !sasl.server_requires));
         handshake.deadline = silence.map_or(deadline, |silence| deadline.min(Instant::now() + silence));
         let first = match handshake.peek() {
@@ -112,16 +111,13 @@ impl PeerAuth {
                 let reason = "the peer sent no credentials; a member needs quorum.auth.learnerRequireSasl=true";
                 return Err(failed(io::Error::other(reason)));
             }
-            tracing::info!("accepted the peer {address} without SASL");
-            return Ok(());
+            return Ok(None);
         }
         let authorize = |identity: &str| match sasl.acceptor.mechanism() {
             Mechanism::DigestMd5 => Ok(()),
             _ => authorize(identity, directory.hosts().iter().map(|host| sasl.kerberos_host(host))),
         };
-        let identity = quorum::accept(handshake, &sasl.acceptor, authorize).map_err(failed)?;
-        tracing::info!("authenticated the peer {address} as {identity:?}");
-        Ok(())
+        quorum::accept(handshake, &sasl.acceptor, authorize).map(Some).map_err(failed)
     }
 }
 
@@ -149,6 +145,13 @@ fn authorize(principal: &str, mut members: impl Iterator<Item = String>) -> io::
         return Ok(());
     }
     Err(io::Error::other(format!("{principal:?} is not NAME/HOST@REALM with the host of a server.N line")))
+}
+
+pub(super) fn log_accepted(address: SocketAddr, identity: Option<String>) {
+    match identity {
+        Some(identity) => tracing::info!("authenticated the peer {address} as {identity:?}"),
+        None => tracing::info!("accepted the peer {address} without SASL"),
+    }
 }
 
 fn failed(error: io::Error) -> io::Error {

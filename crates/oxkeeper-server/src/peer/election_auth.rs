@@ -2,6 +2,7 @@
 //!
 //! Until then the greeting has no effect: it replaces no connection, causes no dial and gets no transactions.
 
+use super::auth::log_accepted;
 use super::election_link::{ElectionLink, Heard};
 use super::handshake::Handshake;
 use super::shared::PeerShared;
@@ -86,7 +87,9 @@ fn exchange(shared: &PeerShared, link: &ElectionLink, input: Vec<u8>, purpose: &
     let mut handshake = Handshake::new(socket, link.since + shared.options.greeting_timeout);
     handshake.input = input;
     match purpose {
-        Purpose::Accepted(_) => shared.auth.accept(&mut handshake, link.address, &directory, Some(SILENCE))?,
+        Purpose::Accepted(_) => {
+            log_accepted(link.address, shared.auth.accept(&mut handshake, &directory, Some(SILENCE))?)
+        }
         Purpose::Dialled { host, greeting, .. } => {
             shared.auth.initiate(socket, greeting, host, &directory, handshake.deadline)?;
         }

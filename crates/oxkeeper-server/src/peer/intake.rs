@@ -5,6 +5,7 @@
 //! to answer reads does the same without waiting, so that what had arrived before them is in the queue, however late the
 //! reader thread is.
 
+use super::auth::log_accepted;
 use super::handshake::Handshake;
 use super::link::{PeerLink, Side};
 use super::shared::PeerShared;
@@ -72,7 +73,7 @@ impl Intake {
         let Intake { shared, link, .. } = self;
         if shared.auth.is_enabled() {
             let mut handshake = Handshake::new(&link.socket, Instant::now() + shared.options.snapshot_pause_max);
-            shared.auth.accept(&mut handshake, link.address, &shared.directory.get(), None)?;
+            log_accepted(link.address, shared.auth.accept(&mut handshake, &shared.directory.get(), None)?);
             lock(&self.cutter).buffer.extend_from_slice(&handshake.finish()?);
         }
         Ok(())

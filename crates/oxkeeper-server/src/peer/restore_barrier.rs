@@ -17,7 +17,6 @@ use oxkeeper_types::ensemble::Ensemble;
 use oxkeeper_types::{Epoch, ServerId};
 use std::collections::BTreeMap;
 use std::io::{self, Read, Write};
-use std::net::SocketAddr;
 
 const MAGIC: i64 = i64::from_be_bytes(*b"OXKREST1");
 /// Lets a unified port tell plaintext from TLS. Too short to be a packet for a member that is still running.
@@ -62,7 +61,7 @@ impl<'a> RestoreBarrier<'a> {
     /// One round of exchanges. Returns the highest epoch of all voters, or the reason to keep waiting.
     pub fn poll(&mut self) -> Result<Epoch, String> {
         let incoming = self.listeners.iter().flat_map(|listener| (0..BACKLOG).map_while(|_| listener.accept().ok()));
-        let mut results: Vec<_> = incoming.map(|(socket, address)| self.greet(socket, address)).collect();
+        let mut results: Vec<_> = incoming.map(|(socket, _)| self.greet(socket)).collect();
         // Known voters are dialled again, in case they have restarted and forgotten this one.
         let higher = self.offers.keys().filter(|id| **id > self.options.me);
         results.extend(higher.flat_map(|id| self.options.directory.quorum_places(*id)).map(|place| self.dial(&place)));
@@ -79,11 +78,11 @@ impl<'a> RestoreBarrier<'a> {
         })
     }
 
-    fn greet(&self, socket: TcpStream, address: SocketAddr) -> io::Result<Offer> {
+    fn greet(&self, socket: TcpStream) -> io::Result<Offer> {
         socket.set_nonblocking(false)?;
         let socket = self.options.protect_accepted(socket, &CurrentDirectory::new(self.options.directory.clone()));
         let mut handshake = Handshake::new(&socket, Instant::now() + TIMEOUT);
-        self.auth.accept(&mut handshake, address, &self.options.directory, None)?;
+        self.auth.accept(&mut handshake, &self.options.directory, None)?;
         handshake.read_exact(&mut [0; PREFACE.len()])?;
         handshake.write_all(&self.encode())?;
         handshake.flush()?;
