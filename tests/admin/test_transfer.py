@@ -3,7 +3,19 @@
 import signal
 import subprocess
 
-from harness import BINARY, HOST, ROOT, TIMEOUT, ZOOKEEPER, Server, digest, ensemble, equal, start_all, wait
+from harness import (
+    BINARY,
+    HOST,
+    ROOT,
+    TIMEOUT,
+    ZOOKEEPER,
+    Server,
+    digest,
+    ensemble,
+    equal,
+    start_all,
+    wait,
+)
 
 
 def move(server, target, headers=ROOT):
