@@ -45,6 +45,8 @@ pub const FLOORS: &[Floor] = &[
     floor("certain_holds", 3500, "turns at a lock were judged by time"),
     floor("fenced_writes", 12_000, "writes were carried out under a lock"),
     floor("deposed_syncs", 100, "syncs were asked of a leader that others had deposed"),
+    floor("transfers_kept", 800, "servers kept their clients through a leader transfer"),
+    floor("transfers_aborted", 200, "servers disconnected their clients during a leader transfer"),
     floor("damages", 50, "files were damaged under a server"),
     floor("wounds_healed", 15, "servers mended their files with the help of others"),
     floor("holes_filled", 15, "servers got transactions that they had lost from each other"),

@@ -9,6 +9,7 @@ use crate::world::World;
 use oxkeeper_proto::quorum::Packet;
 use oxkeeper_replica::Control;
 use oxkeeper_replica::output::{Mode, PeerOutput};
+use oxkeeper_replica::transfer::TransferEvent;
 use oxkeeper_storage::wound;
 use oxkeeper_types::persist::{Persist, Persisted};
 use oxkeeper_types::{Epoch, Zxid};
@@ -76,7 +77,10 @@ impl World {
             Seen::Held(link) => check.on_request_held(h, link),
             Seen::Transfer(event) => {
                 trace.note(*now, who, "transfer", &[], || format!("{event:?}"));
-                check.on_transfer(event);
+                check.on_transfer(h, event);
+                if let TransferEvent::Paused { target } = event {
+                    self.disturb_transfer(h, target);
+                }
             }
             Seen::Persist(request) => {
                 trace.note(*now, who, "persist", &[], || points::persist_text(&request));

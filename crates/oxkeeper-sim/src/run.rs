@@ -158,6 +158,7 @@ impl World {
             if let Some(mode) = self.hosts[h].running.as_ref().map(|running| running.mode) {
                 self.check.plays_its_part(h, mode);
             }
+            self.check.check_not_paused(h);
             self.compare_tree(h);
         }
     }

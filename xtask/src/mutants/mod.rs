@@ -14,6 +14,7 @@ mod scratch;
 mod server;
 mod storage;
 mod table;
+mod transfer;
 mod zab;
 
 use hunt::Found;
@@ -42,6 +43,7 @@ fn all() -> impl Iterator<Item = &'static Mutant> {
         .into_iter()
         .flatten()
         .chain(observers::MUTANTS)
+        .chain(transfer::MUTANTS)
 }
 
 /// Mutants that the simulator does not find, and why. They are run only where they are named, or afresh.
@@ -66,6 +68,10 @@ const GAPS: &[(&str, &str)] = &[
     (
         "half-replaced-files-count",
         "it wants a crash while a snapshot takes the place of files with a hole; `storage/tests/wound.rs` has that",
+    ),
+    (
+        "transfer-keeps-stale-connection",
+        "it needs a write that reaches the old server after its client has moved; `replica/tests/ensemble/transfer.rs` covers it",
     ),
     ("old-dial-taken", "who answers there leads, or ends the link"),
     (

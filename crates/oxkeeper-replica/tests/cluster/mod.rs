@@ -76,6 +76,8 @@ pub struct Cluster {
     pub links_closed: usize,
     /// Servers that send ZooKeeper's protocol version, without capability flags.
     pub legacy: Vec<i64>,
+    /// A server that accepts connections and processes nothing.
+    pub frozen: Option<i64>,
 }
 
 pub fn ensemble(voters: i64, observers: i64) -> Ensemble {
@@ -105,6 +107,7 @@ impl Cluster {
             behind: None,
             links_closed: 0,
             legacy: Vec::new(),
+            frozen: None,
         }
     }
 
@@ -237,6 +240,9 @@ impl Cluster {
     }
 
     pub fn input(&mut self, id: i64, input: Input) {
+        if self.frozen == Some(id) {
+            return;
+        }
         let mut out = Outputs::default();
         let server = self.servers.get_mut(&id).expect("it runs");
         server.replica.step(&server.state, self.now, input, &mut out);

@@ -146,3 +146,15 @@ fn malformed_or_misplaced_messages_close_only_the_link() {
         }
     }
 }
+
+#[test]
+fn a_target_that_hangs_at_the_switch_is_replaced_within_sync_limit() {
+    let (mut c, leader) = serving(3, 0);
+    let (target, operator) = (followers(&c, leader)[0], c.client(leader));
+    transfer_until(&mut c, leader, operator, target, SWITCH);
+    c.frozen = Some(target);
+    let start = c.now.monotonic;
+    c.run_until("a new leader", |c| c.leader().is_some());
+    assert!(c.now.monotonic - start < Millis(3000));
+    assert_eq!(c.got(leader, operator), [Got::Closed]);
+}

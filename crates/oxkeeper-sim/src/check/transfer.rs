@@ -1,4 +1,5 @@
-//! TransferBounded: a server that keeps its clients between two leaders does so for at most `syncLimit`.
+//! TransferBounded: a server that keeps its clients between two leaders does so for at most `syncLimit`, and no
+//! pause outlasts the run.
 //!
 //! The ordinary client rules check order and watches across a transfer.
 
@@ -13,13 +14,25 @@ use std::collections::{BTreeMap, BTreeSet};
 pub(super) struct Transfers {
     /// By server: since when it has served without a leader, and whether its previous tick was already too late.
     switching: BTreeMap<usize, (Millis, bool)>,
+    paused: BTreeSet<usize>,
     /// The replay of held requests is not observable, so LearnerOrder skips these links.
     held: BTreeSet<(usize, LinkId)>,
 }
 
 impl Checks {
-    pub fn on_transfer(&mut self, event: TransferEvent) {
+    pub fn on_transfer(&mut self, h: usize, event: TransferEvent) {
+        match event {
+            TransferEvent::Paused { .. } => drop(self.transfers.paused.insert(h)),
+            TransferEvent::Resumed | TransferEvent::Disconnected => drop(self.transfers.paused.remove(&h)),
+            _ => {}
+        }
         self.counts.transfers_aborted += u64::from(event == TransferEvent::Disconnected);
+    }
+
+    pub fn check_not_paused(&mut self, h: usize) {
+        if self.transfers.paused.contains(&h) {
+            self.fail("TransferBounded", format!("server {} still holds writes at the end of the run", h + 1));
+        }
     }
 
     pub fn on_role_left(&mut self, h: usize, mode: Mode) {
@@ -59,6 +72,7 @@ impl Checks {
 
     pub(super) fn forget_transfers(&mut self, h: usize) {
         self.transfers.switching.remove(&h);
+        self.transfers.paused.remove(&h);
         self.transfers.held.retain(|(server, _)| *server != h);
     }
 }

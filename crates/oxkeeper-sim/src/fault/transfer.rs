@@ -1,12 +1,14 @@
 //! Leader transfers, requested through any server or caused by stopping the leader, often with a fault in their midst.
 
 use super::draw::target;
-use super::{Fault, Target};
+use super::{Fault, Strain, Target};
 use crate::machine;
 use crate::random::Random;
 use crate::swarm::RunOptions;
-use crate::workload::Burst;
+use crate::transcript::Who;
+use crate::workload::{Burst, Locks};
 use crate::world::World;
+use oxkeeper_machine::time::{Duration, Instant};
 use oxkeeper_types::ServerId;
 
 pub(super) fn plan(options: &RunOptions) -> Vec<(u64, Fault)> {
@@ -16,6 +18,8 @@ pub(super) fn plan(options: &RunOptions) -> Vec<(u64, Fault)> {
     if !options.wide || servers == 1 || !r.chance(60) {
         return faults;
     }
+    // Hops slow down links, which rules out the checks that depend on real time.
+    let hops = options.network_faults && options.faults > 0 && options.locks != Locks::Steady && r.chance(30);
     for _ in 0..r.between(2, 8) {
         let (at, to) = (r.between(span / 10, span * 9 / 10), r.index(servers));
         let (via, stops) = (target(r, options), options.crashes && r.chance(10));
@@ -23,10 +27,16 @@ pub(super) fn plan(options: &RunOptions) -> Vec<(u64, Fault)> {
             at,
             if stops { Fault::OrderlyStop { target: Target::Leader } } else { Fault::Transfer { via, to } },
         ));
+        if hops {
+            let hops = Strain::Hops { client: r.index(options.clients), seed: r.draw(), left: r.between(1, 5) };
+            faults.push((at.saturating_sub(r.below(100_000)), Fault::Strain(hops)));
+        }
         // Latencies differ by orders of magnitude between runs.
         let scale = 500 << r.below(9);
         let (during, us) = (at + r.below(scale), r.between(100_000, 3_000_000));
         let target = if r.chance(40) { Target::Server(to) } else { target(r, options) };
+        let flood = Strain::Flood { client: r.index(options.clients), seed: r.draw(), requests: r.between(5, 30) };
+        faults.push((at + r.below(2_000), Fault::Strain(flood)));
         let fault = match r.below(10) {
             0 if options.crashes => Fault::Kill { target, restart_us: us },
             1 if options.network_faults => Fault::Isolate { target, us },
@@ -42,13 +52,28 @@ pub(super) fn plan(options: &RunOptions) -> Vec<(u64, Fault)> {
 }
 
 impl World {
+    /// Server `h` has paused its writes. Faults at planned times rarely hit so short a window, so some start from here.
+    pub(crate) fn disturb_transfer(&mut self, h: usize, target: ServerId) {
+        let r = &mut Random::new(self.options.seed ^ self.now, "disturbed transfers");
+        let target = target.0 as usize - 1;
+        if self.options.wide && self.options.network_faults && self.options.faults > 0 && !self.healed && r.chance(8) {
+            self.trace.note(self.now, Who::Server(h), "cut from target", &[], String::new);
+            self.cut_where(r.between(500_000, 6_000_000), |a, b| a != b && [(a, b), (b, a)].contains(&(h, target)));
+        }
+    }
+
+    /// Moves the leader to `to`, and straight on to the next servers while that is quick.
     pub(super) fn request_transfer(&mut self, via: Target, to: usize) {
         let h = self.find(via);
         let Some(server) = self.hosts[h].running.as_ref().and_then(|running| running.server.as_ref()) else { return };
         let leadership = server.leadership();
+        let servers = self.options.servers();
         let operator = move || {
-            // Refusals are expected: the target is any server, in any state.
-            let _ = leadership.move_to(ServerId(to as i64 + 1));
+            let start = Instant::now();
+            for to in (to..to + 3).take_while(|_| start.elapsed() < Duration::from_millis(500)) {
+                // Refusals are expected: the target is any server, in any state.
+                let _ = leadership.move_to(ServerId((to % servers) as i64 + 1));
+            }
         };
         machine::spawn(h, "operator".into(), Box::new(operator));
         self.take_orders();

@@ -1,0 +1,50 @@
+//! Mutants of leader transfer.
+
+use super::Mutant;
+
+pub const MUTANTS: &[Mutant] = &[
+    Mutant {
+        name: "transfer-replays-backwards",
+        what: "requests held during a leader transfer are replayed newest first",
+        like: "",
+        edits: &[("replica/src/transfer/mod.rs", "self.held.push_back(input);", "self.held.push_front(input);")],
+    },
+    Mutant {
+        name: "transfer-without-drain",
+        what: "servers switch to the new leader with requests in flight",
+        like: "",
+        edits: &[
+            (
+                "replica/src/transfer/participant.rs",
+                "self.flight.is_empty() && self.peers().forwarded.is_empty()",
+                "true",
+            ),
+            ("replica/src/transfer/coordinator.rs", "progress.drained.is_some_and(|applied| applied >= last)", "true"),
+            ("replica/src/transfer/coordinator.rs", "!is_draining || self.flight.is_empty()", "true"),
+        ],
+    },
+    Mutant {
+        name: "transfer-never-resumes",
+        what: "learners keep holding writes after a cancelled leader transfer",
+        like: "",
+        edits: &[("replica/src/transfer/coordinator.rs", "Message::Resume.send(*link, out)", "()")],
+    },
+    Mutant {
+        name: "transfer-told-to-all",
+        what: "transfer messages also go to peers without the capability flag",
+        like: "",
+        edits: &[("replica/src/transfer/message.rs", "protocol_version & CAPABILITY != 0", "true")],
+    },
+    Mutant {
+        name: "transfer-without-deadline",
+        what: "a server keeps its clients for as long as it waits for the designated leader",
+        like: "",
+        edits: &[("replica/src/transfer/participant.rs", "Millis(2 * self.transfer.phase_time.0)", "Millis(600_000)")],
+    },
+    Mutant {
+        name: "transfer-keeps-stale-connection",
+        what: "a connection whose session has moved survives a leader transfer",
+        like: "710",
+        edits: &[("replica/src/transfer/coordinator.rs", "owner != here", "false")],
+    },
+];
