@@ -3,7 +3,7 @@
 
 use crate::failure::Failure;
 
-/// An option of a command: its letters behind one hyphen.
+/// An option of a command: the text after the first hyphen, so a long option's name starts with the second.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct CommandOption {
     pub name: &'static str,
@@ -120,7 +120,7 @@ impl Reader {
                 self.read.words.push(word.to_string());
                 Ok(())
             }
-            Some(letters) if letters.starts_with('-') => Err(unknown(word)),
+            Some(letters) if letters.starts_with('-') => self.begin(self.find(letters).ok_or_else(|| unknown(word))?),
             Some(letters) => self.take_letters(word, letters),
         }
     }
@@ -154,6 +154,9 @@ impl Reader {
     /// Whether an option that waits for its value must not take this word.
     fn is_option(&self, word: &str) -> bool {
         let Some(letters) = word.strip_prefix('-') else { return false };
+        if self.find(letters).is_some() {
+            return true;
+        }
         // A second hyphen is no matter here: `--s` stands for `-s`, though nobody takes it as such afterwards.
         let letters = letters.strip_prefix('-').unwrap_or(letters);
         let name = letters.split_once('=').map_or(letters, |(name, _)| name);

@@ -1,5 +1,6 @@
 //! `get`: the data of a node.
 
+use super::sync;
 use crate::arguments::{Arguments, CommandOption, Takes};
 use crate::command::{Command, Needs, Origin};
 use crate::failure::Outcome;
@@ -21,6 +22,7 @@ pub const COMMAND: Command = Command {
         CommandOption::flag("b", "Output data in base64 format"),
         CommandOption::flag("x", "Output data in hexdump format"),
         CommandOption::value("o", "write the bytes to a file, - for standard output").ours(),
+        sync::LINEARIZABLE,
     ]),
     words: (1, 2),
     lists_options: true,
@@ -29,6 +31,7 @@ pub const COMMAND: Command = Command {
     about: "Print the data of a node",
     examples: &[
         ("get /app/config", "print as text"),
+        ("get --linearizable /app/config", "never print stale data"),
         ("get -x /app/key", "print as a hex dump"),
         ("get -o logo.png /app/logo", "save the exact bytes to a file"),
         ("get -s -w /app", "also print the stat, and watch for the next change"),
@@ -42,6 +45,7 @@ async fn run(shell: &mut Shell, mut arguments: Arguments) -> Outcome {
         arguments.turn_into_flag(1, "w");
     }
     let path = shell.path(arguments.get(0).expect("it has a path"));
+    sync::before_read(shell, &arguments, &path).await?;
     let (data, stat) = shell.ask(&path, |path| call::get_data(path, arguments.has("w"))).await?;
     let is_null = data.is_none();
     let data = data.unwrap_or_default();

@@ -1,5 +1,6 @@
 //! `ls`: the children of a node, or all nodes below it.
 
+use super::sync;
 use crate::arguments::{Arguments, CommandOption, Takes};
 use crate::command::option_list;
 use crate::command::{Command, Needs, Origin};
@@ -18,6 +19,7 @@ pub const COMMAND: Command = Command {
         CommandOption::flag("s", "stat"),
         CommandOption::flag("w", "watch"),
         CommandOption::flag("R", "recurse"),
+        sync::LINEARIZABLE,
     ]),
     words: (0, 2),
     lists_options: false,
@@ -34,7 +36,8 @@ pub const COMMAND: Command = Command {
 
 async fn run(shell: &mut Shell, mut arguments: Arguments) -> Outcome {
     if arguments.has("?") {
-        shell.printer.out(format!("usage: ls [options] path\n{}", option_list(COMMAND.takes.options())).trim_end());
+        let options: Vec<_> = COMMAND.takes.options().iter().copied().filter(|option| !option.is_ours).collect();
+        shell.printer.out(format!("usage: ls [options] path\n{}", option_list(&options)).trim_end());
     }
     if arguments.len() > 1 {
         shell.printer.err("'ls path [watch]' has been deprecated. Please use 'ls [-w] path' instead.");
@@ -43,6 +46,7 @@ async fn run(shell: &mut Shell, mut arguments: Arguments) -> Outcome {
     let Some(path) = arguments.get(0).or(shell.is_interactive.then_some(".")).map(|word| shell.path(word)) else {
         return Err(Failure::new(COMMAND.usage()));
     };
+    sync::before_read(shell, &arguments, &path).await?;
     let watch = arguments.has("w");
     if arguments.has("R") {
         return visit(shell.client(), &path, watch, async |node: &str| {

@@ -1,5 +1,6 @@
 //! `stat`: the stat of a node.
 
+use super::sync;
 use crate::arguments::{Arguments, CommandOption, Takes};
 use crate::command::{Command, Needs, Origin};
 use crate::failure::{Failure, Outcome};
@@ -9,7 +10,7 @@ use oxkeeper_client::call;
 pub const COMMAND: Command = Command {
     name: "stat",
     usage: "[-w] path",
-    takes: Takes::Options(&[CommandOption::flag("w", "watch")]),
+    takes: Takes::Options(&[CommandOption::flag("w", "watch"), sync::LINEARIZABLE]),
     words: (1, 2),
     lists_options: false,
     origin: Origin::Reference,
@@ -28,6 +29,7 @@ async fn run(shell: &mut Shell, mut arguments: Arguments) -> Outcome {
         arguments.turn_into_flag(1, "w");
     }
     let path = shell.path(arguments.get(0).expect("it has a path"));
+    sync::before_read(shell, &arguments, &path).await?;
     let stat = shell.ask(&path, |path| call::exists(path, arguments.has("w"))).await?;
     let stat = stat.ok_or_else(|| Failure::new(format!("Node does not exist: {path}")))?;
     shell.printer.stat(&stat);

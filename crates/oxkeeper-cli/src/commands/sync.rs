@@ -1,6 +1,6 @@
 //! `sync`: a server that has caught up.
 
-use crate::arguments::{Arguments, Takes};
+use crate::arguments::{Arguments, CommandOption, Takes};
 use crate::command::{Command, Needs, Origin};
 use crate::failure::{Failure, Outcome};
 use crate::shell::Shell;
@@ -19,6 +19,17 @@ pub const COMMAND: Command = Command {
     examples: &[("sync /", "later reads see all earlier writes; the path does not matter")],
     run: |shell, arguments, _| Box::pin(run(shell, arguments)),
 };
+
+pub(super) const LINEARIZABLE: CommandOption =
+    CommandOption::flag("-linearizable", "confirm with a quorum that the result is current").ours();
+
+/// Syncs before a read of `path`, if the command has [`LINEARIZABLE`].
+pub(super) async fn before_read(shell: &Shell, arguments: &Arguments, path: &str) -> Outcome {
+    if arguments.has(LINEARIZABLE.name) {
+        shell.ask(path, call::sync).await?;
+    }
+    Ok(())
+}
 
 async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
     let path = shell.path(arguments.get(0).expect("it has a path"));

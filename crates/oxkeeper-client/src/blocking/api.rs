@@ -136,6 +136,11 @@ impl Client {
     pub fn sync(&self, path: &str) -> Result<String, ClientError> {
         Ok(self.local(self.call(call::sync(&self.full(path)))?))
     }
+    /// Runs `read` after a `sync`, with the guarantee of [`crate::Client::linearizable`].
+    pub fn linearizable<T>(&self, read: impl FnOnce(&Client) -> Result<T, ClientError>) -> Result<T, ClientError> {
+        self.sync("/")?;
+        read(self)
+    }
     /// Runs an atomic transaction. A rejected one also returns `Ok`, so check [`call::multi_failure`]. The chroot is
     /// not applied.
     pub fn multi(&self, ops: &[MultiOp]) -> Result<Vec<MultiResult>, ClientError> {

@@ -4,6 +4,7 @@ mod builder;
 mod connection;
 mod due;
 mod events;
+mod linearizable;
 mod mailbox;
 mod registry;
 mod request;
