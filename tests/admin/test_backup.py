@@ -11,6 +11,7 @@ from harness import (
     equal,
     start_all,
     stores,
+    wait,
 )
 
 RESTORED = "restored the uploaded snapshot"
@@ -145,3 +146,9 @@ def test_different_snapshots_wait_until_cancelled(scope):
     for server in servers:
         (server.files / "restore.pending").unlink()
     equal([content(server) for server in servers], [["/kept", "/later"]] * 2)
+
+
+def test_snapshot_limit_counts_microseconds(scope):
+    server = Server(scope, "admin.rateLimiterIntervalInMS=300000").start().ready()
+    server.snapshot()
+    wait("the next snapshot", lambda: server.command("snapshot", ROOT).status == 200)

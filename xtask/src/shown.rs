@@ -59,9 +59,9 @@ pub fn fault(root: &Path, file: &str, name: &str) -> Option<String> {
 fn is_test(text: &str, name: &str) -> bool {
     let mut attributed = false;
     for line in text.lines().map(str::trim) {
-        if line.starts_with("#[test]") {
+        if line.starts_with("#[test]") || line.starts_with("#[tokio::test") {
             attributed = true;
-        } else if let Some(rest) = line.strip_prefix("fn ").or(line.strip_prefix("pub fn ")) {
+        } else if let Some(rest) = ["fn ", "pub fn ", "async fn "].iter().find_map(|start| line.strip_prefix(start)) {
             if attributed && rest.strip_prefix(name).is_some_and(|rest| rest.starts_with('(')) {
                 return true;
             }

@@ -159,6 +159,7 @@ impl Config {
             properties.extend(r.path(key).map(|path| (format!("zookeeper.{key}"), path.display().to_string())));
         }
         crate::settings::security::read_kerberos(r, &mut properties);
+        crate::diagnostics::read(r, &mut properties)?;
         if slow_ms != SLOW_REQUEST_MS_DEFAULT {
             properties.insert(SLOW_REQUEST_PROPERTY.into(), slow_ms.to_string());
         }

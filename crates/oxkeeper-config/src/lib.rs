@@ -9,6 +9,7 @@
 
 mod config;
 mod data_dir;
+mod diagnostics;
 mod file;
 pub mod jvm;
 mod lint;
@@ -26,6 +27,7 @@ pub mod text;
 
 pub use config::{Config, usage};
 pub use data_dir::resolve_data_dir;
+pub use diagnostics::PathStats;
 pub use file::read_text;
 pub use lint::is_misspelling;
 pub use report::{At, ConfigError, Warning};

@@ -314,6 +314,7 @@ impl Replica {
         let reason = CloseReason::NotServing;
         out.controls.extend(conns.into_iter().map(|conn| Control::Close { conn, reason }));
         self.peers().touched.clear();
+        self.local.clear(self.options.tick);
         self.tracker = Tracker::new(self.options.tick, std::iter::empty(), Millis(0));
         self.serve(Mode::Looking, out);
     }

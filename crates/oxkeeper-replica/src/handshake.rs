@@ -57,6 +57,12 @@ impl Replica {
     ) {
         self.counters.sessions_created += 1;
         match self.mode {
+            Mode::Leader | Mode::Follower | Mode::Observer if self.local.is_enabled() => {
+                let session = self.new_session();
+                self.sessions.insert(conn, session);
+                self.local.tracker.track(session, timeout, Some(Speaker::Conn(conn)), now.monotonic);
+                self.establish(conn, session, timeout, read_only, out);
+            }
             Mode::Standalone | Mode::Leader => {
                 let session = self.new_session();
                 self.sessions.insert(conn, session);
@@ -87,7 +93,9 @@ impl Replica {
         out: &mut Outputs,
     ) {
         let lives = match self.mode {
-            Mode::Follower | Mode::Observer => return self.revalidate(conn, session, timeout, read_only, out),
+            Mode::Follower | Mode::Observer if !self.local.contains(session) => {
+                return self.revalidate(conn, session, timeout, read_only, out);
+            }
             // A session of the ensemble: nobody here may say that it lives or has ended (reference
             // `ReadOnlyZooKeeperServer.validateSession`).
             Mode::ReadOnly if state.tree.sessions().iter().any(|(known, _)| known == session) => {
@@ -95,7 +103,7 @@ impl Replica {
             }
             // One of this server alone has ended with its connection.
             Mode::ReadOnly => false,
-            _ => self.tracker.get(session).is_some_and(|live| !live.closing),
+            _ => self.tracker_of(session).get(session).is_some_and(|live| !live.closing),
         };
         if lives {
             self.resume(now, conn, session, timeout, read_only, out);
@@ -107,11 +115,11 @@ impl Replica {
 
     /// The connection that speaks for the session here is over, as the client has another (reference `DisconnectReason.CLIENT_RECONNECT`).
     pub(crate) fn supersede(&mut self, session: SessionId, conn: ConnId, out: &mut Outputs) {
-        if let Some(old) = self.tracker.get(session).and_then(|live| live.conn())
+        if let Some(old) = self.tracker_of(session).get(session).and_then(|live| live.conn())
             && old != conn
         {
             self.sessions.remove(&old);
-            self.tracker.disconnected(session, old);
+            self.tracker_of(session).disconnected(session, old);
             out.controls.push(Control::Close { conn: old, reason: CloseReason::SessionMoved });
         }
     }
@@ -129,7 +137,7 @@ impl Replica {
         self.supersede(session, conn, out);
         self.counters.sessions_resumed += 1;
         self.sessions.insert(conn, session);
-        self.tracker.track(session, timeout, Some(Speaker::Conn(conn)), now.monotonic);
+        self.tracker_of(session).track(session, timeout, Some(Speaker::Conn(conn)), now.monotonic);
         self.establish(conn, session, timeout, read_only, out);
     }
 }

@@ -16,7 +16,7 @@ use crate::pipeline::reply::write_reply;
 use crate::pipeline::snapshot_policy::SnapshotPolicy;
 use crate::reaper::Reaper;
 use crate::report::{Counters, DigestMismatch, Report};
-use crate::session::{Speaker, Tracker, connect};
+use crate::session::{LocalSessions, Speaker, Tracker, connect};
 use crate::state::State;
 use crate::transfer::Transfer;
 use crate::watch::WatchTable;
@@ -40,6 +40,7 @@ pub struct Replica {
     /// Standalone and leading: every session there is. On a learner: those that its own connections speak for; they do not
     /// expire here.
     pub(crate) tracker: Tracker,
+    pub(crate) local: LocalSessions,
     /// The session that each connection speaks for, from its handshake to its end.
     pub(crate) sessions: HashMap<ConnId, SessionId, foldhash::fast::FixedState>,
     pub(crate) next_session: SessionIds,
@@ -87,6 +88,7 @@ impl Replica {
             prep: Prep::new(options.seed),
             flight: Flight::new(state.tree.last_processed()),
             tracker: Tracker::new(options.tick, known, now.monotonic),
+            local: LocalSessions::new(options.tick),
             sessions: HashMap::default(),
             next_session: SessionIds::new(
                 now.wall,
@@ -159,12 +161,16 @@ impl Replica {
     pub fn apply_committed(&mut self, state: &mut State, watches: &mut WatchTable, now: Now, out: &mut Outputs) {
         self.transfer.wake(now);
         self.replace_state(state, now, out);
+        let first_delivery = out.deliveries.len();
         for _ in 0..self.options.apply_batch_max {
             match self.flight.pop_due() {
                 None => break,
                 Some(Due::Txn(proposed)) => self.apply(state, watches, now, proposed, out),
                 Some(Due::Sync(sync)) => answer_sync(state.tree.last_processed(), &sync, out),
             }
+        }
+        if self.local.is_enabled() {
+            self.resume_local_requests(state, now, first_delivery, out);
         }
         for image in self.snapshots.finished.drain(..) {
             // With a tree that was replaced its images went too.
@@ -192,6 +198,7 @@ impl Replica {
         own.into_iter()
             .chain(peers)
             .chain(self.transfer.next_deadline())
+            .chain(self.local.tracker.next_deadline())
             .min()
             .expect("a server keeps sessions or has peers")
     }
@@ -230,6 +237,7 @@ impl Replica {
     fn on_tick(&mut self, state: &State, now: Now, out: &mut Outputs) {
         self.tick_peers(state, now, out);
         self.tick_transfer(state, now, out);
+        self.expire_local_sessions(now, out);
         if !self.keeps_sessions() || self.transfer.is_paused() {
             return;
         }
@@ -246,7 +254,7 @@ impl Replica {
     }
 
     pub(crate) fn touch(&mut self, session: SessionId, now: Now) {
-        self.tracker.touch(session, now.monotonic);
+        self.tracker_of(session).touch(session, now.monotonic);
         if let Some(ensemble) = &mut self.ensemble
             && let Some(live) = self.tracker.get(session)
         {
@@ -256,14 +264,19 @@ impl Replica {
 
     fn on_disconnected(&mut self, conn: ConnId) {
         if let Some(session) = self.sessions.remove(&conn) {
-            self.tracker.disconnected(session, conn);
+            self.tracker_of(session).disconnected(session, conn);
         }
+        self.local.disconnected(conn);
         if let Some(ensemble) = &mut self.ensemble {
             ensemble.forwarded.forget(conn);
         }
     }
 
-    fn on_submit(&mut self, state: &State, now: Now, request: Submitted, out: &mut Outputs) {
+    pub(crate) fn on_submit(&mut self, state: &State, now: Now, mut request: Submitted, out: &mut Outputs) {
+        if self.local.contains(request.session) {
+            let Some(continuing) = self.on_local_request(state, now, request, out) else { return };
+            request = continuing;
+        }
         let Submitted { conn, session, xid, op, ref body, ref auth } = request;
         match self.mode {
             Mode::Standalone | Mode::Leader => {}
@@ -273,7 +286,7 @@ impl Replica {
             Mode::Looking => return,
         }
         self.tracker.touch(session, now.monotonic);
-        let check = self.tracker.check(session, Speaker::Conn(conn));
+        let check = self.tracker_of(session).check(session, Speaker::Conn(conn));
         if op == OpCode::Sync {
             if check == Err(ErrorCode::SessionMoved) {
                 out.controls.push(Control::Close { conn, reason: CloseReason::SessionMoved });
@@ -342,6 +355,7 @@ impl Replica {
         let members = (request.op == OpCode::Reconfig).then(|| self.new_members(state, zxid, request));
         let members = members.as_ref().map_or(request.members, |asked| asked.as_deref().map_err(|code| *code));
         let request = &PrepRequest { members, ..*request };
+        self.prep.is_local_session = self.local.is_enabled() && self.tracker.get(request.session).is_none();
         let mut prepared = self.prep.prepare(&state.tree, &self.options, request, zxid, now.wall);
         self.counters.prepared += 1;
         self.counters.refused += u64::from(prepared.refused.is_some());
@@ -403,7 +417,7 @@ impl Replica {
         let Proposed { prepared, origin } = proposed;
         let header = prepared.entry.header;
         self.changes.clear();
-        let applied = state.tree.apply_hinted(&prepared.entry, &prepared.content_crcs, &mut self.changes);
+        let mut applied = state.tree.apply_hinted(&prepared.entry, &prepared.content_crcs, &mut self.changes);
         if let DigestCheck::Mismatch { expected, actual } = applied.digest {
             self.counters.digest_mismatches += 1;
             out.digest_mismatches.push(DigestMismatch { zxid: header.zxid, op: applied.op, expected, actual });
@@ -413,6 +427,9 @@ impl Replica {
         }
         self.prep.applied(header.zxid);
         self.counters.applied += 1;
+        if self.local.is_enabled() {
+            self.local.applied(&header, &mut applied, now);
+        }
         self.writes.wrote(&prepared.entry.txn, &applied);
         if self.options.audit && applied.op == OpCode::CloseSession {
             audit::session_ended(header.session, &applied.deleted_ephemerals, &mut out.audited);
@@ -456,9 +473,9 @@ impl Replica {
         }
     }
 
-    /// The session is gone from the tree: forget it, and close the connection that serves it.
-    fn end_session(&mut self, session: SessionId, by_client: bool, out: &mut Outputs) {
-        let Some(conn) = self.tracker.remove(session).and_then(|live| live.conn()) else { return };
+    /// The session has ended: forget it, and close the connection that serves it.
+    pub(crate) fn end_session(&mut self, session: SessionId, by_client: bool, out: &mut Outputs) {
+        let Some(conn) = self.tracker_of(session).remove(session).and_then(|live| live.conn()) else { return };
         self.sessions.remove(&conn);
         let reason = if by_client { CloseReason::SessionClosed } else { CloseReason::SessionExpired };
         out.controls.push(Control::Close { conn, reason });

@@ -1,6 +1,10 @@
 //! Servers of an ensemble, request by request: forwarding, sync, sessions that move and expire, watches, a new leader.
 
 mod cluster;
+#[path = "ensemble/local_sessions.rs"]
+mod local_sessions;
+#[path = "ensemble/reads.rs"]
+mod reads;
 #[path = "ensemble/reconfiguration.rs"]
 mod reconfiguration;
 #[path = "ensemble/transfer.rs"]

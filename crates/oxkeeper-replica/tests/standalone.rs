@@ -447,3 +447,16 @@ fn what_makes_no_transaction_does_not_count_towards_a_snapshot() {
     }
     assert_eq!(s.replica.report().counters.snapshots_started, 0);
 }
+
+#[test]
+fn the_reaper_continues_after_a_container_that_was_refilled() {
+    let (mut s, conn) = with_reaper(Options { containers_per_minute_max: 60, ..Options::default() });
+    for path in ["/a", "/b", "/c"] {
+        create_container(&mut s, conn, path);
+        use_container(&mut s, conn, path);
+    }
+    s.advance(60_000);
+    assert_eq!(create(&mut s, conn, "/b/child", 0), 0);
+    s.advance(2000);
+    assert_eq!(["/a", "/b", "/c"].map(|path| s.state.tree.node(path).is_some()), [false, true, false]);
+}

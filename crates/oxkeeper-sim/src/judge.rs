@@ -12,7 +12,7 @@ use oxkeeper_replica::output::{Mode, PeerOutput};
 use oxkeeper_replica::transfer::TransferEvent;
 use oxkeeper_storage::wound;
 use oxkeeper_types::persist::{Persist, Persisted};
-use oxkeeper_types::{Epoch, Zxid};
+use oxkeeper_types::{Epoch, OpCode, Zxid};
 use oxkeeper_zab::RoleChange;
 use oxkeeper_zab::quorum::Quorums;
 
@@ -106,7 +106,13 @@ impl World {
                         running.mode = mode;
                         check.on_serve(h, mode);
                     }
-                    Control::Established { session, .. } => check.on_established(h, session),
+                    Control::Established { conn, session, timeout } => {
+                        check.on_established(h, session);
+                        if running.mode != Mode::ReadOnly {
+                            check.on_local_established(h, conn, session, timeout);
+                        }
+                    }
+                    Control::Close { conn, reason } => check.on_connection_closed(h, conn, Some(reason)),
                     _ => {}
                 }
             }
@@ -174,6 +180,11 @@ fn on_peer_output(check: &mut Checks, h: usize, running: &mut Running, output: &
         PeerOutput::Send { link, packet } => {
             check.on_send(h, running, packet);
             check.on_answer_to_learner(h, *link, packet);
+            if let Packet::Request { request, .. } = packet
+                && request.op == OpCode::CreateSession.number()
+            {
+                check.on_session_proposed(request.session);
+            }
             if let Packet::Snap { .. } = packet {
                 check.counts.snapshots_sent += 1;
             }

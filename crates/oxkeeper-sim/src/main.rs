@@ -46,6 +46,9 @@ struct Arguments {
     /// Use default constants, without load spikes, deposed leaders or file corruption.
     #[arg(long)]
     plain: bool,
+    /// Enable local sessions in every ensemble.
+    #[arg(long)]
+    local_sessions: bool,
     /// Simulate only Oxkeeper servers.
     #[arg(long)]
     ours_alone: bool,
@@ -97,6 +100,9 @@ fn options(seed: u64, arguments: &Arguments) -> RunOptions {
     let plain = arguments.plain || arguments.plant.is_some();
     let mut options = if plain { RunOptions::plain(seed) } else { RunOptions::of_seed(seed) };
     options.faults_skipped = arguments.without.clone();
+    if arguments.local_sessions {
+        options.enable_local_sessions();
+    }
     if arguments.ours_alone {
         options.others = Others::NONE;
     }

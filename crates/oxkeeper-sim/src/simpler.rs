@@ -43,6 +43,11 @@ pub const SETTINGS: &[Setting] = &[
         |o| (o.locks != Locks::None).then(|| "clients contend for a lock".to_string()),
         |o| o.locks = Locks::None,
     ),
+    setting(
+        "local-sessions",
+        |o| o.local_sessions.map(|_| "sessions are local".to_string()),
+        |o| o.local_sessions = None,
+    ),
     setting("weights", |o| o.weighted.then(|| "voters have weights".to_string()), |o| o.weighted = false),
     setting("observers", |o| (o.observers > 0).then(|| format!("{} observers", o.observers)), |o| o.observers = 0),
     setting(

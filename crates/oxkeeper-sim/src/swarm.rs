@@ -61,6 +61,8 @@ pub struct RunOptions {
     pub left_dead: LeftDead,
     /// Whether clients contend for a lock.
     pub locks: Locks,
+    /// Local sessions, with or without upgrading.
+    pub local_sessions: Option<bool>,
     /// Crowds, floods and deposed leaders besides ([`crate::fault::Strain`]), and constants that are drawn.
     pub wide: bool,
     pub knobs: Knobs,
@@ -75,8 +77,17 @@ pub struct RunOptions {
 impl RunOptions {
     /// Half of the seeds are wide.
     pub fn of_seed(seed: u64) -> RunOptions {
-        let (plain, r) = (RunOptions::plain(seed), &mut Random::new(seed, "wide"));
+        let (mut plain, r) = (RunOptions::plain(seed), &mut Random::new(seed, "wide"));
+        if Random::new(seed, "local sessions").chance(15) {
+            plain.enable_local_sessions();
+        }
         if r.chance(50) { plain.widened(r) } else { plain }
+    }
+
+    /// Locks need ephemeral nodes, and therefore upgrading.
+    pub fn enable_local_sessions(&mut self) {
+        let upgrading = self.locks != Locks::None || Random::new(self.seed, "session upgrades").chance(75);
+        self.local_sessions = (self.servers() > 1).then_some(upgrading);
     }
 
     fn widened(self, r: &mut Random) -> RunOptions {
@@ -139,6 +150,7 @@ impl RunOptions {
             members: Members::Same,
             left_dead: LeftDead::Nobody,
             locks: Locks::None,
+            local_sessions: None,
             wide: false,
             knobs: Knobs::default(),
             weights: Vec::new(),
@@ -287,6 +299,8 @@ impl fmt::Display for RunOptions {
             (self.disk_faults, "disks"),
             (self.network_faults, "network"),
             (self.crashes, "crashes"),
+            (self.local_sessions.is_some(), "local sessions"),
+            (self.local_sessions == Some(true), "upgrading"),
             (self.late_readers, "late"),
         ] {
             if on {

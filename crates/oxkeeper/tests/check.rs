@@ -95,13 +95,13 @@ fn warns_if_other_hosts_can_reach_snapshot_and_restore() {
 #[test]
 fn names_ignored_settings_and_flags_but_no_values() {
     let scratch = Scratch::new("check-flags");
-    let config = scratch.config("tickTme=1\nlocalSessionsEnabled=true\n");
+    let config = scratch.config("tickTme=1\nrequest_throttler.shutdownTimeout=1\n");
     fs::write(scratch.0.join("java.env"), "exit 1").unwrap();
     let report = Report::of(
         Command::new(BINARY).env("SERVER_JVMFLAGS", "-Xmx1g -Djute.maxbuffer=2000000 -Dagent.token=hunter2"),
         &config,
     );
-    report.expect("warn config", "tickTme").expect("warn config", "localSessionsEnabled");
+    report.expect("warn config", "tickTme").expect("warn config", "request_throttler.shutdownTimeout");
     report.expect("warn jvm", "-Xmx1g -Dagent.token").expect("warn jvm", "java.env");
     assert!(!report.rows.concat().contains("hunter2"));
 }

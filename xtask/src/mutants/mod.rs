@@ -7,6 +7,7 @@
 
 mod clients;
 mod hunt;
+mod local_sessions;
 mod members;
 mod observers;
 mod replica;
@@ -44,6 +45,7 @@ fn all() -> impl Iterator<Item = &'static Mutant> {
         .flatten()
         .chain(observers::MUTANTS)
         .chain(transfer::MUTANTS)
+        .chain(local_sessions::MUTANTS)
 }
 
 /// Mutants that the simulator does not find, and why. They are run only where they are named, or afresh.

@@ -73,16 +73,19 @@ pub(super) const ROWS: &[OptionDef] = &[
     z(
         "metricsProvider.httpsPort",
         Kind::Int { unit: Unit::Port, min: -1, max: 65535, default: Some(-1), unset: "" },
-        "HTTPS port of the Prometheus endpoint.",
-    )
-    .not_yet(),
-    z("metricsProvider.ssl.*", TEXT, "TLS of the Prometheus metrics.").not_yet(),
+        "HTTPS port of the Prometheus endpoint. Plain HTTP then needs an explicit metricsProvider.httpPort.",
+    ),
+    z(
+        "metricsProvider.ssl.*",
+        TEXT,
+        "For httpsPort: location, password and type of keyStore and trustStore; need.client.auth and \
+         want.client.auth (both true); enabledProtocols; ciphersuites.",
+    ),
     z(
         "metricsProvider.prometheusMetricsSummaryRotateIntervalSeconds",
         int(Unit::Seconds, 1, 60),
-        "Time window of summary quantiles.",
-    )
-    .not_yet(),
+        "Time window of summary quantiles. Difference: ten minutes unless set, as in ZooKeeper 3.9.",
+    ),
     z("metricsProvider.exportJvmInfo", flag(true), "Export JVM metrics.").jvm(),
     z("metricsProvider.numWorkerThreads", int(Unit::Count, MIN_INT, 1), "Threads of the metrics.").jvm(),
     z("metricsProvider.maxQueueSize", int(Unit::Count, MIN_INT, 1_000_000), "Queue of the metrics.").jvm(),

@@ -15,8 +15,8 @@ pub(super) const ROWS: &[OptionDef] = &[
     )
     .clamped(),
     d("readonlymode.enabled", flag(false), "Serve read-only clients while there is no quorum."),
-    z("localSessionsEnabled", flag(false), "Allow sessions that are not replicated.").not_yet(),
-    z("localSessionsUpgradingEnabled", flag(false), "Make a local session global when it needs it.").not_yet(),
+    z("localSessionsEnabled", flag(false), "In an ensemble, keep new sessions on their own server, unreplicated."),
+    z("localSessionsUpgradingEnabled", flag(false), "Make a local session global at its first ephemeral node."),
     g("extendedTypesEnabled", flag(false), "Enable TTL nodes. Server IDs must then be at most 254."),
     g("emulate353TTLNodes", flag(false), "Read TTL nodes created by ZooKeeper 3.5.3."),
     d(
@@ -74,7 +74,7 @@ pub(super) const ROWS: &[OptionDef] = &[
     ),
     g("connection_throttle_weight_enabled", flag(false), "Charge tokens by session type."),
     g("connection_throttle_global_session_weight", int(Unit::Count, 1, 3), "Tokens for a new global session."),
-    g("connection_throttle_local_session_weight", int(Unit::Count, 1, 1), "Tokens for a new local session.").not_yet(),
+    g("connection_throttle_local_session_weight", int(Unit::Count, 1, 1), "Tokens for a new local session."),
     g("connection_throttle_renew_session_weight", int(Unit::Count, 1, 2), "Tokens for a reconnecting session."),
     g(
         "request_throttle_max_requests",
@@ -129,13 +129,12 @@ pub(super) const ROWS: &[OptionDef] = &[
         flag(false),
         "Drop TLS connections before the handshake while the server is not serving.",
     ),
-    g("pathStats.enabled", flag(false), "Statistics of requests by path.").not_yet(),
-    g("pathStats.slotCapacity", int(Unit::Count, 1, 60), "Slots of the statistics.").not_yet(),
-    g("pathStats.slotDuration", int(Unit::Seconds, 1, 15), "Length of a slot.").not_yet(),
-    g("pathStats.maxDepth", int(Unit::Count, 1, 6), "Depth of the paths counted.").not_yet(),
-    g("pathStats.topPathMax", int(Unit::Count, 1, 20), "Paths shown.").not_yet(),
-    g("pathStats.sampleRate", Kind::Float { min: 0.0, max: 1.0, default: 0.1 }, "Share of the requests counted.")
-        .not_yet(),
-    g("pathStats.initialDelay", long(Unit::Minutes, 0, 5), "Time before the first output.").not_yet(),
-    g("pathStats.delay", long(Unit::Minutes, 0, 5), "Time between outputs.").not_yet(),
+    g("pathStats.enabled", flag(false), "Periodically log the most read and most written paths."),
+    g("pathStats.slotCapacity", int(Unit::Count, 1, 60), "Slots of the statistics."),
+    g("pathStats.slotDuration", int(Unit::Seconds, 1, 15), "Length of a slot."),
+    g("pathStats.maxDepth", int(Unit::Count, 1, 6), "Depth of the paths counted; the log shows at most 4 levels."),
+    g("pathStats.topPathMax", int(Unit::Count, 1, 20), "Paths shown."),
+    g("pathStats.sampleRate", Kind::Float { min: 0.0, max: 1.0, default: 0.1 }, "Share of the requests counted."),
+    g("pathStats.initialDelay", long(Unit::Minutes, 0, 5), "Time before the first output."),
+    g("pathStats.delay", long(Unit::Minutes, 0, 5), "Time between outputs."),
 ];

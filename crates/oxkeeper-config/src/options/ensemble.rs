@@ -120,8 +120,8 @@ pub(super) const ROWS: &[OptionDef] = &[
         .jvm()
         .also(&["zookeeper.multiAddress.reachabilityCheckTimeoutMs"]),
     z("oraclePath", path(), "File that lets one of two voters serve alone while it starts with 1."),
-    g("messageTracker.Enabled", flag(false), "Keep the last packets of each learner.").not_yet(),
-    g("messageTracker.BufferSize", int(Unit::Count, 1, 10), "Packets kept per learner.").not_yet(),
+    g("messageTracker.Enabled", flag(false), "Log the last packet types when a quorum connection ends."),
+    g("messageTracker.BufferSize", int(Unit::Count, 1, 10), "Packets kept per connection and direction."),
     d("leader.nodelay", flag(true), "TCP_NODELAY on the leader's connections."),
     d("follower.nodelay", flag(true), "TCP_NODELAY on a learner's connection."),
     g(

@@ -146,6 +146,9 @@ impl Metrics {
             }
             port => port?,
         };
+        // The server takes these from the file when it builds the HTTPS endpoint.
+        r.row("metricsProvider.httpsPort");
+        r.row("metricsProvider.ssl.*");
         let address = r.listen("metricsProvider.httpHost", u16::try_from(port).unwrap_or(0))?;
         Ok(Metrics {
             provider,

@@ -29,12 +29,13 @@ fn unknown_keys_are_warned_of_with_the_nearest_name() {
 
 #[test]
 fn keys_without_effect_yet_are_named_in_one_warning_and_java_ones_in_none() {
-    let mut inputs =
-        inputs(&base("pathStats.maxDepth=3\nnio.numWorkerThreads=4\nsasl.client=false\njmx.log4j.disable=true"));
-    inputs.jvmflags = "-Dzookeeper.pathStats.enabled=true".to_string();
+    let mut inputs = inputs(&base(
+        "metricsProvider.className=NullMetricsProvider\nnio.numWorkerThreads=4\nsasl.client=false\njmx.log4j.disable=true",
+    ));
+    inputs.jvmflags = "-Dzookeeper.request_throttler.shutdownTimeout=1".to_string();
     assert_eq!(
         warnings(&Config::load(&inputs, &mut reading(&[])).unwrap()),
-        ["not supported yet and ignored: -Dzookeeper.pathStats.enabled, pathStats.maxDepth"]
+        ["not supported yet and ignored: -Dzookeeper.request_throttler.shutdownTimeout, metricsProvider.className"]
     );
 }
 
@@ -53,14 +54,7 @@ fn some_value(row: &OptionDef) -> String {
 }
 
 /// In the order of the alphabet.
-const WITHOUT_EFFECT_YET: &str = "\
-    connection_throttle_local_session_weight \
-    localSessionsEnabled localSessionsUpgradingEnabled messageTracker.BufferSize \
-    messageTracker.Enabled metricsProvider.httpsPort \
-    metricsProvider.prometheusMetricsSummaryRotateIntervalSeconds metricsProvider.ssl.* \
-    pathStats.delay pathStats.enabled pathStats.initialDelay pathStats.maxDepth \
-    pathStats.sampleRate pathStats.slotCapacity pathStats.slotDuration pathStats.topPathMax \
-    request_throttler.shutdownTimeout";
+const WITHOUT_EFFECT_YET: &str = "request_throttler.shutdownTimeout";
 
 /// The table, this list and the warning agree: whoever builds a feature takes its keys off the list.
 #[test]

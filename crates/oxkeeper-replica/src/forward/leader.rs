@@ -43,7 +43,7 @@ impl Replica {
             Some(op) if op.is_write() && op != OpCode::DeleteContainer => op,
             _ => return self.propose_refusal(state, now, session, xid, ErrorCode::Unimplemented, out),
         };
-        let session_check = self.tracker.check(session, speaker);
+        let session_check = self.check_forwarded(session, speaker);
         let request = PrepRequest { xid, auth: &auth, session_check, ..PrepRequest::own(session, op, body) };
         self.propose(state, now, Origin::Learner(link), &request, out);
     }

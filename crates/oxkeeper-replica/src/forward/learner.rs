@@ -86,7 +86,7 @@ impl Replica {
     pub(crate) fn forward(&mut self, now: Now, request: Submitted, out: &mut Outputs) {
         let (conn, session, xid, op) = (request.conn, request.session, request.xid, request.op);
         self.touch(session, now);
-        if self.tracker.check(session, Speaker::Conn(conn)).is_err() {
+        if self.tracker_of(session).check(session, Speaker::Conn(conn)).is_err() {
             out.controls.push(Control::Close { conn, reason: CloseReason::SessionMoved });
             return;
         }

@@ -25,7 +25,7 @@ impl Replica {
 
     /// Whether every logged transaction is applied, and every request that is not held has its response.
     fn is_drained(&mut self) -> bool {
-        self.flight.is_empty() && self.peers().forwarded.is_empty()
+        self.flight.is_empty() && self.peers().forwarded.is_empty() && !self.local.has_held_requests()
     }
 
     /// Repeats the report whenever other learners' last writes have moved the zxid.

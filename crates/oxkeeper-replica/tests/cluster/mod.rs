@@ -56,6 +56,8 @@ enum Event {
 pub struct Cluster {
     pub servers: BTreeMap<i64, Server>,
     pub options: Options,
+    /// Local sessions on the next server that starts, with or without upgrading.
+    pub local_sessions: Option<bool>,
     /// By the files of the next server that starts.
     pub ensemble: Ensemble,
     events: VecDeque<(i64, Event)>,
@@ -95,6 +97,7 @@ impl Cluster {
         Cluster {
             servers: BTreeMap::new(),
             options,
+            local_sessions: None,
             ensemble: ensemble(voters, observers),
             events: VecDeque::new(),
             links: BTreeMap::new(),
@@ -133,7 +136,10 @@ impl Cluster {
             recent: Vec::new(),
             recent_after: last_logged,
         };
-        let replica = Replica::of_ensemble(options, zab, durable, &state, 0, false, self.now);
+        let mut replica = Replica::of_ensemble(options, zab, durable, &state, 0, false, self.now);
+        if let Some(upgrading) = self.local_sessions {
+            replica.enable_local_sessions(upgrading);
+        }
         let mut server = Server {
             replica,
             state,

@@ -7,6 +7,7 @@ use crate::peer::directory::Directory;
 use oxkeeper_machine::sync::atomic::{AtomicI64, Ordering::Relaxed};
 use oxkeeper_proto::frame::FourLetterWord as Word;
 use oxkeeper_replica::output::Mode;
+use oxkeeper_replica::session::ExpiryBuckets;
 use oxkeeper_types::address::socket_text;
 use oxkeeper_types::ensemble::MemberAddress;
 use oxkeeper_types::{Millis, OpCode};
@@ -182,17 +183,24 @@ pub(crate) fn last_operation(number: i32) -> &'static str {
 fn dump(reporter: &Reporter, info: &ServerInfo, out: &mut String) -> std::fmt::Result {
     let Some(all) = reporter.sessions() else { return write!(out, "{NOT_SERVING}") };
     let wall = |deadline: Millis| date(all.now.wall + deadline - all.now.monotonic);
+    let sets = |out: &mut String, prefix: &str, buckets: &ExpiryBuckets, count: usize| {
+        writeln!(out, "{prefix}Session Sets ({})/({count}):", buckets.len())?;
+        buckets.iter().try_for_each(|(deadline, sessions)| {
+            writeln!(out, "{} expire at {}:", sessions.len(), wall(*deadline))?;
+            sessions.iter().try_for_each(|session| writeln!(out, "\t{session}"))
+        })
+    };
     writeln!(out, "SessionTracker dump:")?;
+    let local = reporter.local_sessions();
+    if let Some(local) = &local {
+        sets(out, "Local ", local, local.iter().map(|(_, sessions)| sessions.len()).sum())?;
+    }
     if matches!(all.core.mode, Mode::Follower | Mode::Observer) {
         // When sessions expire is for the leader to know (reference `LearnerSessionTracker.dumpSessions`).
         writeln!(out, "Global Sessions({}):", all.timeouts.len())?;
         all.timeouts.iter().try_for_each(|(session, timeout)| writeln!(out, "{session}\t{}ms", timeout.0))?;
     } else {
-        writeln!(out, "Session Sets ({})/({}):", all.core.expiry.len(), all.core.sessions)?;
-        for (deadline, sessions) in &all.core.expiry {
-            writeln!(out, "{} expire at {}:", sessions.len(), wall(*deadline))?;
-            sessions.iter().try_for_each(|session| writeln!(out, "\t{session}"))?;
-        }
+        sets(out, if local.is_some() { "Global " } else { "" }, &all.core.expiry, all.core.sessions)?;
     }
     writeln!(out, "ephemeral nodes dump:\nSessions with Ephemerals ({}):", all.ephemerals.len())?;
     for (owner, paths) in &all.ephemerals {

@@ -13,6 +13,7 @@ use oxkeeper_machine::time::Duration;
 use oxkeeper_replica::namespaces::NamespaceFigures;
 use oxkeeper_replica::output::Mode;
 use oxkeeper_replica::report::Report as CoreReport;
+use oxkeeper_replica::session::ExpiryBuckets;
 use oxkeeper_replica::{Now, WatchTable};
 use oxkeeper_tree::{QuotaTotals, Tree};
 use oxkeeper_types::{Millis, OpCode, SessionId, Zxid};
@@ -120,6 +121,11 @@ impl Reporter {
         let (to, from) = channel();
         self.core.put_one(CoreEvent::Report(to));
         from.recv_timeout(PATIENCE).ok()
+    }
+
+    /// As of the last query to the core; `None` if local sessions are off.
+    pub(crate) fn local_sessions(&self) -> Option<ExpiryBuckets> {
+        lock(&self.metrics.quorum.local_sessions).clone()
     }
 
     /// In the order in which they came.

@@ -5,6 +5,7 @@ use super::descriptor_budget::DescriptorBudget;
 use super::sasl::{ClientSasl, Workers};
 use super::throttle::Gate;
 use crate::observability::metrics::Metrics;
+use crate::observability::path_stats::PathStats;
 use crate::peer::address::resolve;
 use crate::shared::connection::handle::{ConnectionHandle, Notice};
 use crate::shared::core_queue::CoreQueue;
@@ -22,6 +23,7 @@ use oxkeeper_replica::output::Mode;
 use oxkeeper_types::ConnId;
 use oxkeeper_types::ensemble::HostPort;
 use std::net::{IpAddr, SocketAddr};
+use std::sync::OnceLock;
 
 /// What reaches an I/O thread from outside of its sockets.
 #[derive(Default)]
@@ -103,6 +105,7 @@ pub struct ClientPort {
     pub(crate) sasl: Option<ClientSasl>,
     pub(crate) sasl_workers: Workers,
     pub throttle: Mutex<Gate>,
+    pub(crate) path_stats: OnceLock<Arc<PathStats>>,
     /// To the thread that answers four-letter words.
     pub admin: Sender<Command>,
     /// Every open connection, for `cons`.
@@ -131,6 +134,7 @@ impl ClientPort {
             options,
             io,
             address: Mutex::default(),
+            path_stats: OnceLock::new(),
             admission: Mutex::default(),
             sasl: None,
             sasl_workers: Workers::default(),

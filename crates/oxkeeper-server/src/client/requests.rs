@@ -271,6 +271,9 @@ impl Connection {
         let zxid = tree_state.tree.last_processed();
         self.link.figures.last_zxid.store(zxid.0, Relaxed);
         reading.tally.read(op, xid, body);
+        if let Some(stats) = port.path_stats.get() {
+            stats.record(op, body);
+        }
         metrics.responded(out.len() - start);
         self.link.figures.answers(op.number(), xid.0);
         Ok(true)
@@ -316,6 +319,9 @@ impl Connection {
         self.stalled_since = None;
         let large_bytes = self.admit_large(port, frame_bytes)?;
         self.submitted(port, InCore { xid, op: op.number(), since: now, large_bytes });
+        if let Some(stats) = port.path_stats.get() {
+            stats.record(op, body);
+        }
         scratch.submitted_bytes += frame_bytes;
         port.serving.history.backlog.grow(body.len());
         scratch.submitted.push(CoreEvent::Input(Input::Submit(Submitted {

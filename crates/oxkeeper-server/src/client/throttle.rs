@@ -26,6 +26,13 @@ impl Throttle {
         Throttle { options, tokens_max: tokens, tokens, filled: now, frozen: now, drop_chance: 0.0 }
     }
 
+    /// Charges new sessions the weight of a local one. The bucket stays sized in global sessions.
+    pub(crate) fn set_local_session_weight(&mut self, weight: u32) {
+        if let Some(weights) = &mut self.options.weights {
+            weights.new_session = weight.into();
+        }
+    }
+
     /// Whether a handshake may go on. `dice` is uniform in 0..1.
     pub fn admit(&mut self, resumes: bool, now: Millis, dice: f64) -> bool {
         if self.tokens_max == 0 {
@@ -136,5 +143,23 @@ mod tests {
         assert_eq!(t.drop_chance(), 0.5);
         t.admit(false, Millis(4), 0.9);
         assert_eq!(t.drop_chance(), 1.0);
+    }
+
+    #[test]
+    fn the_drop_probability_falls_once_the_bucket_is_nearly_full() {
+        for (decrease_ratio, expected) in [(0.0, 0.5), (0.2, 0.375)] {
+            let mut t = throttle(ThrottleOptions {
+                tokens: 10,
+                fill_time: Millis(10),
+                freeze_time: Some(Millis(1)),
+                drop_increase: 0.5,
+                drop_decrease: 0.125,
+                decrease_ratio,
+                ..ThrottleOptions::default()
+            });
+            assert!((0..10).all(|_| t.admit(false, Millis(0), 0.9)) && !t.admit(false, Millis(2), 0.9));
+            assert!(t.admit(false, Millis(80), 0.9));
+            assert_eq!(t.drop_chance(), expected);
+        }
     }
 }

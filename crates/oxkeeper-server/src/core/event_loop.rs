@@ -142,6 +142,7 @@ impl<R: StateMachine + 'static> CoreLoop<R> {
                 CoreEvent::Report(to) => {
                     if let Some(peers) = &self.peers {
                         self.probe.publish(peers);
+                        *lock(&self.share.metrics.quorum.local_sessions) = self.replica.local_sessions();
                     }
                     // The requester may have timed out.
                     drop(to.send(self.replica.report()));

@@ -1,6 +1,7 @@
 //! The interface through which the core drives a [`Replica`], so that the simulator can wrap it.
 
 use oxkeeper_replica::report::Report;
+use oxkeeper_replica::session::ExpiryBuckets;
 use oxkeeper_replica::transfer::{TransferError, TransferEvent, TransferGoal};
 use oxkeeper_replica::{Input, Now, Outputs, Replica, State, WatchTable};
 use oxkeeper_types::{Millis, ServerId};
@@ -24,6 +25,9 @@ pub trait StateMachine: Send {
         Some(Err(TransferError::Unsupported))
     }
     fn next_transfer_event(&mut self) -> Option<TransferEvent> {
+        None
+    }
+    fn local_sessions(&self) -> Option<ExpiryBuckets> {
         None
     }
 }
@@ -60,5 +64,8 @@ impl StateMachine for Replica {
     }
     fn next_transfer_event(&mut self) -> Option<TransferEvent> {
         self.next_transfer_event()
+    }
+    fn local_sessions(&self) -> Option<ExpiryBuckets> {
+        self.local_sessions()
     }
 }

@@ -99,7 +99,7 @@ pub(super) async fn serve(
             metrics.insecure_connections.fetch_add(endpoint.tls.is_some().into(), Relaxed);
             serve_requests(socket, router, caller, idle).await;
         }
-        None => close(socket, &last_response("400 Bad Request", "this port requires HTTPS (admin.forceHttps)")).await,
+        None => close(socket, &last_response("400 Bad Request", "this port requires HTTPS")).await,
     }
 }
 

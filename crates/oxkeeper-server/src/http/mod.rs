@@ -77,6 +77,9 @@ impl HttpServer {
             .max_blocking_threads(WORKERS + 1)
             .thread_name("http-worker")
             .build()?;
+        if let Some(seconds) = options.quantile_window_s {
+            backend.reporter.metrics.windows.set_length(seconds);
+        }
         if let Some(took) = restore {
             backend.reporter.metrics.admin.restore_ms.add(took.as_millis() as u64);
         }
@@ -87,7 +90,7 @@ impl HttpServer {
             if let Some(endpoint) = &app.options.admin {
                 listener::spawn(&app, endpoint, routes::admin(&app));
             }
-            if let Some(endpoint) = &app.options.prometheus {
+            for endpoint in &app.options.prometheus {
                 listener::spawn(&app, endpoint, routes::prometheus(&app));
             }
         }

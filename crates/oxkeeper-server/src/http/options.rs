@@ -11,7 +11,8 @@ use std::time::Duration;
 #[derive(Clone, Debug)]
 pub struct HttpOptions {
     pub(crate) admin: Option<Endpoint>,
-    pub(crate) prometheus: Option<Endpoint>,
+    pub(crate) prometheus: Vec<Endpoint>,
+    pub(crate) quantile_window_s: Option<u64>,
     pub(crate) client_address: Option<HostPort>,
     pub(crate) commands: AdminServer,
     pub(crate) console: Option<Console>,

@@ -2,6 +2,7 @@
 
 pub mod audit_log;
 pub mod metrics;
+pub(crate) mod path_stats;
 pub(crate) mod pause_monitor;
 pub(crate) mod process;
 pub(crate) mod slow_log;

@@ -86,7 +86,7 @@ impl RequestLabel {
     }
 }
 
-fn path_of(op: OpCode, body: &[u8]) -> Option<&[u8]> {
+pub(super) fn path_of(op: OpCode, body: &[u8]) -> Option<&[u8]> {
     const MULTI_HEADER_BYTES: usize = 9;
     let start = match op {
         OpCode::Reconfig | OpCode::SetWatches | OpCode::SetWatches2 => return None,

@@ -1,5 +1,6 @@
 //! Packet counts of one quorum connection, for the AdminServer's `observers` command.
 
+use super::message_tracker::{Direction, MessageTracker};
 use crate::util::clock::Clock;
 use oxkeeper_machine::sync::atomic::{AtomicI64, AtomicU64, Ordering::Relaxed};
 use oxkeeper_proto::quorum::Packet;
@@ -14,16 +15,27 @@ pub(crate) struct LinkStats {
     pub requests: AtomicU64,
     /// The zxid of the last transaction sent to an observer, or -1.
     pub last_informed: AtomicI64,
+    pub(super) tracker: Option<MessageTracker>,
 }
 
 impl LinkStats {
     pub fn new() -> LinkStats {
         let (sent, received, requests) = Default::default();
-        LinkStats { established: Clock::wall(), sent, received, requests, last_informed: AtomicI64::new(-1) }
+        LinkStats {
+            established: Clock::wall(),
+            sent,
+            received,
+            requests,
+            last_informed: AtomicI64::new(-1),
+            tracker: None,
+        }
     }
 
     pub fn on_send(&self, packet: &Packet) {
         self.sent.fetch_add(1, Relaxed);
+        if let Some(tracker) = &self.tracker {
+            tracker.record(Direction::Sent, packet);
+        }
         if let Packet::Inform { zxid, .. } | Packet::InformAndActivate { zxid, .. } = packet {
             self.last_informed.store(zxid.0, Relaxed);
         }
@@ -31,6 +43,9 @@ impl LinkStats {
 
     pub fn on_receive(&self, packet: &Packet) {
         self.received.fetch_add(1, Relaxed);
+        if let Some(tracker) = &self.tracker {
+            tracker.record(Direction::Received, packet);
+        }
         if matches!(packet, Packet::Request { .. }) {
             self.requests.fetch_add(1, Relaxed);
         }

@@ -5,6 +5,7 @@
 
 use super::intake::Intake;
 use super::link::{Item, PeerLink, Side};
+use super::message_tracker::MessageTracker;
 use super::shared::PeerShared;
 use crate::shared::core_queue::{CoreEvent, to_core};
 use crate::util::lock::lock;
@@ -27,7 +28,9 @@ pub fn start(
     side: Side,
     announce: impl FnOnce(),
 ) -> io::Result<()> {
-    let link = Arc::new(PeerLink::new(id, socket, address, side));
+    let mut link = PeerLink::new(id, socket, address, side);
+    link.stats.tracker = shared.tracked_messages.get().copied().map(MessageTracker::new);
+    let link = Arc::new(link);
     let intake = Arc::new(Intake::new(shared, &link));
     lock(&shared.links).insert(id, link.clone());
     if side != Side::Leader {
@@ -124,6 +127,9 @@ fn write_image(shared: &PeerShared, link: &PeerLink, image: ImageId, generation:
 fn finish(shared: &PeerShared, link: &PeerLink, why: &str) {
     lock(&shared.links).remove(&link.id);
     shared.core.close_inlet(link.id);
+    if let Some(tracker) = &link.stats.tracker {
+        tracker.log(link.peer());
+    }
     if link.end() {
         tracing::info!("the connection with {} has ended: {why}", link.peer());
         shared.core.put_one(to_core(Input::LinkClosed { link: link.id }));

@@ -38,6 +38,7 @@ pub mod link_threads;
 pub mod listeners;
 pub mod lost_txns;
 pub mod members_file;
+mod message_tracker;
 mod observer_port;
 pub mod options;
 pub mod oracle;

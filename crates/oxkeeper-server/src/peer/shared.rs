@@ -33,6 +33,8 @@ pub struct PeerShared {
     pub(crate) is_serving_follower: AtomicBool,
     /// `oraclePath`
     pub(crate) oracle_path: Option<std::path::PathBuf>,
+    /// `messageTracker.BufferSize`, if the tracker is enabled.
+    pub(crate) tracked_messages: std::sync::OnceLock<usize>,
     /// For the thread that owns the election connections: frames to send, the newest for each member.
     pub inbox: Mutex<PollInbox>,
     pub waker: Waker,
@@ -73,6 +75,7 @@ impl PeerShared {
             server,
             metrics,
             links: Mutex::default(),
+            tracked_messages: Default::default(),
             links_made: AtomicU64::new(0),
             observer_port: None,
             is_serving_follower: AtomicBool::new(false),

@@ -1,6 +1,7 @@
 //! Settings that [`Settings`] cannot hold, because programs construct it field by field.
 
 use super::Settings;
+use super::optional::OptionalFeatures;
 use super::topology::Topology;
 use crate::client::sasl::ClientSasl;
 use crate::peer::auth::PeerAuth;
@@ -10,6 +11,7 @@ use std::io;
 /// The further settings of [`crate::startup::start_extended`]. By default, each of their features is off.
 #[derive(Clone, Debug, Default)]
 pub struct Extensions {
+    pub(crate) optional: OptionalFeatures,
     pub(crate) topology: Topology,
     pub(crate) peer_auth: PeerAuth,
     pub(crate) client_sasl: Option<ClientSasl>,
@@ -18,6 +20,7 @@ pub struct Extensions {
 impl Extensions {
     pub fn from_config(config: &Config) -> io::Result<Extensions> {
         Ok(Extensions {
+            optional: OptionalFeatures::from_config(config),
             topology: Topology::from_config(config),
             peer_auth: PeerAuth::from_config(config)?,
             client_sasl: ClientSasl::from_config(config)?,

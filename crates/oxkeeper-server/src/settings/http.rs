@@ -1,9 +1,9 @@
 //! Builds the options of the HTTP ports, and masks secrets before they can reach a response.
 
-use super::tls;
+use super::{prometheus, tls};
 use crate::http::options::{Endpoint, HttpOptions};
 use oxkeeper_config::options::{self, OptionDef, Place};
-use oxkeeper_config::{Config, MetricsProvider, properties};
+use oxkeeper_config::{Config, properties};
 use std::collections::BTreeMap;
 use std::io;
 use std::time::Duration;
@@ -30,7 +30,8 @@ impl HttpOptions {
         }
         Ok(HttpOptions {
             admin: config.admin.enabled.then(|| admin(config)).transpose()?,
-            prometheus: prometheus(config),
+            prometheus: prometheus::endpoints(config)?,
+            quantile_window_s: prometheus::quantile_window(config),
             client_address: config.client.client_address.clone(),
             commands: config.admin.clone(),
             console: config.console(),
@@ -55,18 +56,6 @@ fn admin(config: &Config) -> io::Result<Endpoint> {
         path: config.admin.command_url.trim_end_matches('/').to_owned(),
         tls: tls::of_admin(config)?,
         plaintext: !config.admin.force_https,
-    })
-}
-
-fn prometheus(config: &Config) -> Option<Endpoint> {
-    let metrics = &config.metrics;
-    Some(Endpoint {
-        name: "Prometheus endpoint",
-        keys: "metricsProvider.httpHost and metricsProvider.httpPort",
-        address: metrics.prometheus_address.clone().filter(|_| metrics.provider == MetricsProvider::Prometheus)?,
-        path: "/metrics".to_owned(),
-        tls: None,
-        plaintext: true,
     })
 }
 

@@ -22,8 +22,6 @@ use oxkeeper_zab::ZabOptions;
 use oxkeeper_zab::quorum::Quorums;
 use std::io;
 
-pub use extensions::Extensions;
-
 /// About 100 µs of copying.
 const IMAGE_PIECE_BYTES: usize = 256 << 10;
 
@@ -311,9 +309,13 @@ fn others_can_heal(of: &EnsembleConfig) -> bool {
 
 mod extensions;
 mod http;
+mod optional;
+mod prometheus;
 mod sasl;
 mod tls;
 mod topology;
+
+pub use extensions::Extensions;
 
 #[cfg(test)]
 mod tests;

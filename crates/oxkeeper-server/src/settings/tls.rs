@@ -120,7 +120,7 @@ fn store(of: &Store) -> Option<StoreFile> {
 }
 
 /// `asked`: the setting that asks for TLS.
-fn finish(asked: &str, loaded: Result<Context, oxkeeper_tls::TlsError>) -> io::Result<Arc<Context>> {
+pub(super) fn finish(asked: &str, loaded: Result<Context, oxkeeper_tls::TlsError>) -> io::Result<Arc<Context>> {
     let context = loaded.map_err(|error| refused(format!("{asked}: {error}")))?;
     context.warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
     let context = Arc::new(context);
@@ -128,7 +128,7 @@ fn finish(asked: &str, loaded: Result<Context, oxkeeper_tls::TlsError>) -> io::R
     Ok(context)
 }
 
-fn refused(text: String) -> io::Error {
+pub(super) fn refused(text: String) -> io::Error {
     io::Error::new(io::ErrorKind::Unsupported, text)
 }
 

@@ -129,6 +129,7 @@ fn start_components<R: StateMachine + 'static>(
         _ => Replica::new(options.clone(), &state, replayed, snapshot_wanted, now),
     };
     extensions.topology.configure_replica(&mut replica);
+    extensions.optional.configure_replica(&mut replica);
     let replica = watch(replica, &state);
     let ensemble = ensemble.as_ref();
     let role = if ensemble.is_some() { Mode::Looking } else { Mode::Standalone };
@@ -143,6 +144,7 @@ fn start_components<R: StateMachine + 'static>(
     let (client_ports, commands) =
         ClientPorts::bind(&context, client_options, extensions.client_sasl.clone(), http_descriptors)?;
     let ClientPorts { client_address, secure_client_address, .. } = client_ports;
+    extensions.optional.configure_ports(&client_ports.port, peers)?;
     let info = server_info(&context, &client_ports, ensemble.zip(peers), audit.is_some());
 
     let disk_thread = context.start_disk(persister, ensemble)?;

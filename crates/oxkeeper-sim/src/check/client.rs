@@ -34,13 +34,19 @@ impl Checks {
         if zxid < seen {
             self.fail("SessionOrder", format!("{who} is answered at {zxid} after {seen}"));
         }
+        if pending.asked == Asked::Close && self.is_local(session) {
+            // It has no transaction.
+            return;
+        }
+        if error == ErrorCode::EphemeralOnLocalSession.number() && self.upgrades_sessions {
+            self.fail("LocalSession", format!("{who} was not upgraded"));
+        }
         if pending.asked.is_write() {
             self.on_write(&who, session, pending, reply);
         } else if matches!(pending.asked, Asked::Sync { .. }) {
             self.counts.syncs_checked += 1;
             if zxid < pending.acked_before && !self.has_foreign_led {
-                let text =
-                    format!("{who} is answered at {zxid}; {} was acknowledged before it began", pending.acked_before);
+                let text = format!("{who} is answered at {zxid}; {} was visible before it began", pending.acked_before);
                 self.fail("LinearizableSync", text);
             }
         } else {
@@ -48,6 +54,8 @@ impl Checks {
                 let text = format!("{who} reads at {zxid} behind a sync that began after {}", pending.synced_before);
                 self.fail("LinearizableRead", text);
             }
+            self.counts.linearizable_reads += u64::from(pending.synced_before > Zxid::ZERO && !self.has_foreign_led);
+            self.read_max = self.read_max.max(self.last_txn(zxid));
             self.on_read(&who, pending, reply);
         }
     }

@@ -9,6 +9,7 @@ mod client;
 mod foreign;
 mod last;
 mod line;
+mod local;
 mod lock;
 mod majority;
 mod session;
@@ -80,6 +81,8 @@ pub struct Checks {
     elected_at: Vec<Option<u64>>,
     /// The latest write that any client knows to be done.
     pub acked_max: Zxid,
+    /// The latest transaction that any client has read.
+    pub read_max: Zxid,
     /// By server: the latest transaction of which it was told, or has told others, that it is committed.
     arrived: Vec<Zxid>,
     is_ensemble: bool,
@@ -104,6 +107,9 @@ pub struct Checks {
     pub is_mixed: bool,
     /// One of them has led: it answers a sync from the past where another leads already (ZOOKEEPER-1675).
     has_foreign_led: bool,
+    /// `None` if local sessions are off.
+    local: Option<local::LocalSessions>,
+    upgrades_sessions: bool,
     locks: lock::Locks,
     transfers: transfer::Transfers,
     majority: majority::Majority,
@@ -127,6 +133,8 @@ pub struct Counts {
     /// Reads that came to a server of an ensemble behind the word of a commit.
     pub reads_arrived: u64,
     pub syncs_checked: u64,
+    /// Reads after a sync.
+    pub linearizable_reads: u64,
     pub events_checked: u64,
     /// COMMITs, INFORMs and SYNCs that answered a learner's request.
     pub learner_answers: u64,
@@ -140,6 +148,8 @@ pub struct Counts {
     pub sessions_told: u64,
     /// Sessions that went on at another server.
     pub moves: u64,
+    pub local_sessions: u64,
+    pub session_upgrades: u64,
     /// Sessions of whom nothing more was heard than their first words.
     pub crowd: u64,
     /// Syncs at a leader that was deposed, behind an acknowledged write of the others.
@@ -205,6 +215,7 @@ impl Checks {
             lives: vec![0; options.machines()],
             elected_at: vec![None; options.machines()],
             acked_max: Zxid::ZERO,
+            read_max: Zxid::ZERO,
             arrived: vec![Zxid::ZERO; options.machines()],
             is_ensemble: options.servers() > 1,
             clocks: Vec::new(),
@@ -219,6 +230,8 @@ impl Checks {
             is_mixed: false,
             has_strangers: false,
             has_foreign_led: false,
+            local: options.local_sessions.map(|_| local::LocalSessions::default()),
+            upgrades_sessions: options.local_sessions == Some(true),
             locks: lock::Locks::default(),
             transfers: transfer::Transfers::default(),
             majority: majority::Majority::new(options),

@@ -18,7 +18,7 @@ use oxkeeper_proto::quorum::{Packet, Revalidate, SessionTouch};
 use oxkeeper_proto::txn::{Txn, TxnEntry};
 use oxkeeper_replica::Input;
 use oxkeeper_types::limits::TOUCH_DELAY_MS_MAX;
-use oxkeeper_types::{ErrorCode, Millis, SessionId};
+use oxkeeper_types::{ConnId, ErrorCode, Millis, SessionId};
 use oxkeeper_zab::Input as ZabInput;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -30,6 +30,7 @@ pub enum Word {
     OfLearner(Vec<SessionId>),
     /// A client wants to go on with it.
     Resumed(SessionId),
+    Disconnected(ConnId),
     /// Nothing: it looks at its clock, and at who is due.
     Looks,
 }
@@ -40,6 +41,7 @@ impl Word {
             return match input {
                 Input::Touched(sessions) => Some(Word::OfClients(sessions.clone())),
                 Input::Submit(request) => Some(Word::OfClients(vec![request.session])),
+                Input::Disconnected { conn } => Some(Word::Disconnected(*conn)),
                 Input::Tick => Some(Word::Looks),
                 Input::Connect { request, .. } => Some(Word::Resumed(request.session)),
                 _ => None,
@@ -81,6 +83,7 @@ pub(super) struct Ears {
     served: BTreeSet<SessionId>,
     /// Of a learner: since when a session was heard from of which the leader has not been told.
     untold: BTreeMap<SessionId, Millis>,
+    pub(super) local: super::local::LocalConnections,
 }
 
 impl Checks {
@@ -110,6 +113,12 @@ impl Checks {
         if xid <= 0 || is_refused(&entry.txn) {
             return;
         }
+        if self.model.closed.get(&session).is_some_and(|closed| *closed < entry.header.zxid)
+            && !matches!(entry.txn, Txn::CloseSession { .. })
+            && !self.is_local(session)
+        {
+            self.fail("SessionOrder", format!("session {session} writes at {} after its end", entry.header.zxid));
+        }
         let before = self.last_xids.insert(session, xid).unwrap_or(0);
         if xid <= before {
             let text =
@@ -125,18 +134,31 @@ impl Checks {
             Word::OfClients(sessions) => {
                 for session in sessions {
                     self.hears(h, session);
-                    if self.ears[h].served.contains(&session) {
+                    if self.ears[h].served.contains(&session) && !self.is_local(session) {
                         self.ears[h].untold.entry(session).or_insert(now);
                     }
                 }
             }
-            Word::OfLearner(sessions) => sessions.into_iter().for_each(|session| self.hears(h, session)),
+            Word::OfLearner(sessions) => {
+                for session in sessions {
+                    // Only its own connection keeps a local session alive.
+                    if !self.is_local(session) {
+                        self.hears(h, session);
+                    }
+                }
+            }
+            Word::Disconnected(conn) => self.on_connection_closed(h, conn, None),
             Word::Looks => self.ears[h].looks = true,
             Word::Resumed(session) => self.ears[h].heard.entry(session).or_default().perhaps = Some(now),
         }
     }
 
-    fn hears(&mut self, h: usize, session: SessionId) {
+    pub(super) fn silence(&self, h: usize, session: SessionId) -> Millis {
+        let now = self.millis(h);
+        now - self.ears[h].heard.get(&session).and_then(|heard| heard.surely).unwrap_or(now)
+    }
+
+    pub(super) fn hears(&mut self, h: usize, session: SessionId) {
         let now = Some(self.millis(h));
         self.ears[h].heard.insert(session, Heard { surely: now, perhaps: now });
     }
@@ -153,7 +175,10 @@ impl Checks {
                 self.ears[h].closing.insert(session);
             }
             // Its time begins when it is applied, which is later.
-            Txn::CreateSession { .. } => self.ears[h].heard.entry(session).or_default().surely = Some(now),
+            Txn::CreateSession { .. } => {
+                self.ears[h].heard.entry(session).or_default().surely = Some(now);
+                self.on_session_proposed(session);
+            }
             // Whoever asked has no say for the session any more.
             Txn::Error { code } if code == ErrorCode::SessionMoved.number() => {}
             _ => self.hears(h, session),
@@ -182,6 +207,7 @@ impl Checks {
             return;
         }
         self.check_switch_time(h);
+        self.check_local_expiry(h);
         let (now, tick) = (self.millis(h), self.tick);
         // Whoever is deposed does not know the sessions of the others.
         let leads = !self.is_ensemble || self.last_leader() == Some(h);

@@ -84,7 +84,10 @@ fn tell(machine: usize, seen: Seen) {
 }
 
 impl Watched {
-    pub fn new(replica: Replica, state: &State, machine: usize, options: &RunOptions, readable: bool) -> Watched {
+    pub fn new(mut replica: Replica, state: &State, machine: usize, options: &RunOptions, readable: bool) -> Watched {
+        if let Some(upgrading) = options.local_sessions {
+            replica.enable_local_sessions(upgrading);
+        }
         let zab = replica.zab_report();
         let epochs = zab.map(|zab| (zab.accepted_epoch, zab.current_epoch));
         let (last, digest) = (state.tree.last_processed(), state.tree.digest());

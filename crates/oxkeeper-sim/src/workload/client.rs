@@ -243,7 +243,7 @@ impl World {
         }
         let at_deposed = client.conn.is_some_and(|(_, server)| self.check.is_deposed(server));
         self.check.counts.deposed_syncs += u64::from(at_deposed && matches!(asked, Asked::Sync { .. }));
-        let (acked_before, synced_before) = (self.check.acked_max, client.synced);
+        let (acked_before, synced_before) = (self.check.acked_max.max(self.check.read_max), client.synced);
         let pending = Pending { asked, acked_before, synced_before, asked_at: self.now };
         self.trace.note(self.now, Who::Client(c), "ask", &[number as i64], || format!("{number} {:?}", pending.asked));
         client.pending.insert(number, pending);
@@ -318,7 +318,8 @@ impl World {
             }
         }
         if state == SessionState::Expired {
-            self.check.counts.expired += 1;
+            // A local session also ends when its client moves or its server loses the leader.
+            self.check.counts.expired += u64::from(!self.check.is_local(session));
             self.clients[c].abandoned.push(session);
             if let Some((key, _)) = self.clients[c].conn.take() {
                 self.net.close(self.now, key, 0);

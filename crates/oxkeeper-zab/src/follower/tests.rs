@@ -310,6 +310,13 @@ fn a_hole_in_the_history_ends_the_role() {
 }
 
 #[test]
+fn a_duplicate_proposal_ends_the_role() {
+    let mut f = Bench::following(1, 3);
+    f.packet(9, proposal(2, 1));
+    assert_over(&f.packet(9, proposal(2, 1)), "follows");
+}
+
+#[test]
 fn a_commit_of_something_else_ends_the_role_in_synchronisation_and_in_broadcast() {
     // BG032, the reference warns of it in synchronisation (QP081) and ends its process in broadcast (QP086).
     let mut f = Bench::discovered(1, 3);

@@ -71,6 +71,9 @@ impl Prep {
     fn create_node(&mut self, cx: &Context<'_>, mut new: Creation<'_>) -> Result<Txn, ErrorCode> {
         let mode = create_mode(cx, new.flags, new.ttl_ms)?;
         cx.request.session_check?;
+        if self.is_local_session && mode.is_ephemeral() {
+            return Err(ErrorCode::EphemeralOnLocalSession);
+        }
         let slash = parent_of(&new.path)?.len();
         let acl = ValidAcl::new(cx.options, cx.request.auth, new.acl.take())?;
         let parent = self.overlay.find(cx.tree, &new.path[..slash]);

@@ -136,6 +136,8 @@ pub struct Prep {
     open_acl: AclList,
     /// Writers tend to use one list: it is shared as long as it comes again.
     last_acl: AclList,
+    /// The next request comes from a local session, which cannot own ephemeral nodes.
+    pub(crate) is_local_session: bool,
 }
 
 impl Prep {
@@ -148,6 +150,7 @@ impl Prep {
             quotas_exceeded: Vec::new(),
             last_acl: open_acl.clone(),
             open_acl,
+            is_local_session: false,
         }
     }
 

@@ -35,6 +35,11 @@ pub(super) const METRICS: &[Metric] = &[
     metric("ephemerals_count", "Ephemeral znodes.", Gauge(|s| s.snapshot.tree.ephemerals as i64)),
     metric("global_sessions", "Sessions in the ensemble.", Gauge(|s| s.snapshot.tree.sessions as i64)),
     metric(
+        "local_sessions",
+        "Unreplicated sessions on this server.",
+        Gauge(|s| s.reporter.local_sessions().iter().flatten().map(|(_, sessions)| sessions.len() as i64).sum()),
+    ),
+    metric(
         "last_client_response_size",
         "Bytes of a recent read response, or -1.",
         Gauge(|s| response_sizes(s, |io| &io.response_last).max().unwrap_or(-1)),

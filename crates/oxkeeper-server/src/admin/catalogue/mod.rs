@@ -116,7 +116,7 @@ impl Source {
         use Source::*;
         match self {
             Text(_) => MetricType::UNTYPED,
-            Gauge(_) | FloatGauge(_) | GaugeSet(_) | FloatGaugeSet(_) | NotApplicable(Kind::Gauge) => MetricType::GAUGE,
+            Gauge(_) | FloatGauge(_) | GaugeSet(_) | FloatGaugeSet(_) => MetricType::GAUGE,
             Counter(_) | FloatCounter(_) | CounterSet(_) | NotApplicable(Kind::Counter) => MetricType::COUNTER,
             Summary(_) | Quantiles(_) | SummarySet(_) | QuantilesSet(_) => MetricType::SUMMARY,
             NotApplicable(Kind::Summary | Kind::Quantiles) => MetricType::SUMMARY,
@@ -131,7 +131,6 @@ type Keyed<T> = fn(&Scrape, &mut dyn FnMut(&str, T));
 /// The kind that an inapplicable metric has in ZooKeeper.
 #[derive(Clone, Copy)]
 pub enum Kind {
-    Gauge,
     Counter,
     Summary,
     Quantiles,
@@ -201,7 +200,7 @@ impl Metric {
             Source::HistogramSet(read) => {
                 read(scrape, &mut |key, value| emit(Some(key), Value::Histogram(value.into())))
             }
-            Source::NotApplicable(Kind::Gauge | Kind::Counter) => emit(None, Value::Integer(0)),
+            Source::NotApplicable(Kind::Counter) => emit(None, Value::Integer(0)),
             Source::NotApplicable(Kind::Summary) => emit(None, Value::Summary(SummaryView::empty())),
             Source::NotApplicable(Kind::Quantiles) => emit(None, Value::Quantiles(SummaryView::empty())),
         }

@@ -5,7 +5,6 @@ use super::{Kind, Metric, metric};
 
 const WATCHES: &str = "Always 0: watches are removed when their connection closes.";
 const CACHE: &str = "Always 0: there is no response cache.";
-const LOCAL_SESSIONS: &str = "Always 0: all sessions are global.";
 const NETTY: &str = "Always 0: there is no Netty.";
 const FATAL: &str = "Always 0: a fatal error ends the process.";
 const COMMIT_PROCESSOR: &str = "Always 0: there is no commit processor with its own queues and workers.";
@@ -19,7 +18,6 @@ pub(super) const METRICS: &[Metric] = &[
     metric("response_packet_cache_misses", CACHE, NotApplicable(Kind::Counter)),
     metric("response_packet_get_children_cache_hits", CACHE, NotApplicable(Kind::Counter)),
     metric("response_packet_get_children_cache_misses", CACHE, NotApplicable(Kind::Counter)),
-    metric("local_sessions", LOCAL_SESSIONS, NotApplicable(Kind::Gauge)),
     metric("netty_queued_buffer_capacity", NETTY, NotApplicable(Kind::Summary)),
     metric("unrecoverable_error_count", FATAL, NotApplicable(Kind::Counter)),
     metric("concurrent_request_processing_in_commit_processor", COMMIT_PROCESSOR, NotApplicable(Kind::Summary)),

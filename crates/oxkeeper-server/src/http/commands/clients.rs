@@ -10,6 +10,7 @@ use oxkeeper_replica::output::Mode;
 use oxkeeper_types::SessionId;
 use oxkeeper_types::address::socket_text;
 use serde_json::{Value, json};
+use std::collections::BTreeMap;
 
 pub fn connections(app: &App, _: &Uri) -> Fields {
     Ok(with_connections(app, json!({}), detailed))
@@ -64,7 +65,11 @@ pub fn reset(app: &App, _: &Uri) -> Fields {
 pub fn dump(app: &App, _: &Uri) -> Fields {
     let sessions = app.backend.reporter.sessions().ok_or_else(Failure::not_serving)?;
     let tracks_expiry = !matches!(sessions.core.mode, Mode::Follower | Mode::Observer);
-    let buckets = sessions.core.expiry.iter().filter(|_| tracks_expiry);
+    let mut buckets = BTreeMap::from_iter(sessions.core.expiry);
+    for (deadline, local) in app.backend.reporter.local_sessions().into_iter().flatten() {
+        buckets.entry(deadline).or_default().extend(local);
+    }
+    let buckets = buckets.iter().filter(|_| tracks_expiry);
     let expiry: Value = buckets.map(|(deadline, sessions)| (deadline.0.to_string(), ids(sessions))).collect();
     let ephemerals: Value = sessions.ephemerals.into_iter().map(|(id, paths)| (id.0.to_string(), paths)).collect();
     Ok(json!({ "expiry_time_to_session_ids": expiry, "session_id_to_ephemeral_paths": ephemerals }))

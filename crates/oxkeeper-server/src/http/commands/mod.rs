@@ -4,12 +4,13 @@ mod clients;
 mod ensemble;
 mod move_leader;
 mod server;
+mod shed;
 
 pub(super) use ensemble::membership;
 
 use super::response::{Failure, success};
 use super::{App, backup};
-use Action::{Always, MoveLeader, Restore, Serving, Snapshot};
+use Action::{Always, MoveLeader, Restore, Serving, Shed, Snapshot};
 use axum::extract::Request;
 use axum::http::{Method, StatusCode, Uri, header};
 use axum::response::{Html, IntoResponse, Response};
@@ -25,6 +26,7 @@ enum Action {
     /// Also works during an election.
     Always(fn(&App, &Uri) -> Fields),
     Serving(fn(&App, &Uri) -> Fields),
+    Shed,
     Snapshot,
     Restore,
     MoveLeader,
@@ -52,6 +54,7 @@ const COMMANDS: &[(&[&str], Action)] = &[
     (&["ruok"], Serving(|_, _| Ok(json!({})))),
     (&["server_stats", "srvr"], Serving(server::stats)),
     (&["set_trace_mask", "stmk"], Always(server::set_trace_mask)),
+    (&["shed_connections", "shed"], Shed),
     (&["snapshot", "snap"], Snapshot),
     (&["stat_reset", "srst"], Serving(server::reset)),
     (&["stats", "stat"], Serving(clients::stats)),
@@ -69,7 +72,7 @@ pub(super) fn index(base: &str, method: &Method) -> Response {
         return wrong_method("", "GET");
     }
     let base = base.replace('&', "&amp;").replace('"', "&quot;");
-    let listed = COMMANDS.iter().filter(|(_, action)| !matches!(action, MoveLeader));
+    let listed = COMMANDS.iter().filter(|(_, action)| !matches!(action, MoveLeader | Shed));
     let links = listed.map(|(names, _)| format!("<a href=\"{base}/{0}\">{0}</a>\n<br/>\n", names[0]));
     Html(links.collect::<String>()).into_response()
 }
@@ -79,10 +82,10 @@ pub(super) async fn run(app: &Arc<App>, name: &str, request: Request) -> Respons
         return Failure::in_body(format!("Unknown command: {name}")).response(name);
     };
     match (action, request.method()) {
-        (Restore | MoveLeader, &Method::POST)
+        (Restore | MoveLeader | Shed, &Method::POST)
         | (Snapshot, &Method::GET)
         | (Always(_) | Serving(_), &Method::GET | &Method::HEAD) => {}
-        (Restore | MoveLeader, _) => return wrong_method(name, "POST"),
+        (Restore | MoveLeader | Shed, _) => return wrong_method(name, "POST"),
         _ => return wrong_method(name, "GET"),
     }
     let result = match action {
@@ -99,6 +102,7 @@ pub(super) async fn run(app: &Arc<App>, name: &str, request: Request) -> Respons
             Ok(app.on_worker(respond).await)
         }
         MoveLeader => move_leader::run(app, request).await,
+        Shed => shed::run(app, request).await,
         Snapshot => backup::snapshot(app, request).await,
         Restore => backup::restore(app, request).await,
     };

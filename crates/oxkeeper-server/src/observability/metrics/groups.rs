@@ -64,6 +64,8 @@ pub struct PipelineMetrics {
 /// Written by the core of an ensemble member.
 #[derive(Debug, Default)]
 pub struct QuorumMetrics {
+    /// As of the last report; `None` if local sessions are off.
+    pub(crate) local_sessions: Mutex<Option<oxkeeper_replica::session::ExpiryBuckets>>,
     pub(crate) unavailable_ms: Summary,
     pub(crate) leader_unavailable_ms: Summary,
     pub(crate) follower_sync_ms: Summary,

@@ -7,17 +7,26 @@ use crate::util::lock::lock;
 use oxkeeper_machine::sync::Mutex;
 use oxkeeper_types::Millis;
 use std::collections::{BTreeMap, VecDeque};
+use std::sync::OnceLock;
 
 const WINDOW: Millis = Millis(600_000);
-const CHECKPOINT_INTERVAL: Millis = Millis(120_000);
+const CHECKPOINTS: i64 = 5;
 
 type Checkpoints = VecDeque<(Millis, SummaryView)>;
 
-/// Checkpoints by metric name and label value.
+/// Checkpoints by metric name and label value, and the configured window.
 #[derive(Debug, Default)]
-pub struct QuantileWindows(Mutex<BTreeMap<(&'static str, String), Checkpoints>>);
+pub struct QuantileWindows(Mutex<BTreeMap<(&'static str, String), Checkpoints>>, OnceLock<Millis>);
 
 impl QuantileWindows {
+    pub(crate) fn set_length(&self, seconds: u64) {
+        self.1.get_or_init(|| Millis(seconds as i64 * 1000));
+    }
+
+    fn length(&self) -> Millis {
+        self.1.get().copied().unwrap_or(WINDOW)
+    }
+
     /// The recent part of `total`. If scrapes are further apart than the window, it reaches back to the previous one.
     pub(crate) fn recent(&self, name: &'static str, key: &str, total: &SummaryView, now: Millis) -> SummaryView {
         let mut all = lock(&self.0);
@@ -26,10 +35,10 @@ impl QuantileWindows {
         if checkpoints.back().is_none_or(|(_, saved)| saved.count > total.count) {
             *checkpoints = [(now, SummaryView::without_buckets(0, 0, 0, 0))].into();
         }
-        while checkpoints.len() > 1 && now - checkpoints[0].0 > WINDOW {
+        while checkpoints.len() > 1 && now - checkpoints[0].0 > self.length() {
             checkpoints.pop_front();
         }
-        if checkpoints.back().is_some_and(|(at, _)| now - *at >= CHECKPOINT_INTERVAL) {
+        if checkpoints.back().is_some_and(|(at, _)| (now - *at).0 >= self.length().0 / CHECKPOINTS) {
             checkpoints.push_back((now, total.clone()));
         }
         total.since(&checkpoints[0].1)
@@ -37,7 +46,7 @@ impl QuantileWindows {
 
     /// Forgets series that are no longer reported, such as those of a removed server.
     pub(crate) fn prune(&self, now: Millis) {
-        lock(&self.0).retain(|_, checkpoints| checkpoints.back().is_some_and(|(at, _)| now - *at <= WINDOW));
+        lock(&self.0).retain(|_, checkpoints| checkpoints.back().is_some_and(|(at, _)| now - *at <= self.length()));
     }
 }
 

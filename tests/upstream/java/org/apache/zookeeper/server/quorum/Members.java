@@ -95,6 +95,7 @@ public final class Members {
         lines.add("dataDir=" + dataDir.getAbsolutePath());
         lines.add("dataLogDir=" + peer.getTxnFactory().getDataLogDir().getParentFile().getAbsolutePath());
         lines.add("localSessionsEnabled=" + peer.areLocalSessionsEnabled());
+        lines.add("localSessionsUpgradingEnabled=" + peer.isLocalSessionsUpgradingEnabled());
         lines.add("standaloneEnabled=" + QuorumPeerConfig.isStandaloneEnabled());
         if (peer.getLearnerType() == LearnerType.OBSERVER) {
             lines.add("peerType=observer");

@@ -1,0 +1,51 @@
+//! Turns on local sessions, path statistics and the message tracker.
+
+use crate::client::port::ClientPort;
+use crate::observability::path_stats::PathStats;
+use crate::peer::shared::PeerShared;
+use crate::util::lock::lock;
+use oxkeeper_config::Config;
+use oxkeeper_machine::sync::Arc;
+use oxkeeper_replica::Replica;
+use std::io;
+
+#[derive(Clone, Debug, Default)]
+pub(crate) struct OptionalFeatures {
+    local_sessions: bool,
+    session_upgrading: bool,
+    local_session_weight: u32,
+    path_stats: Option<oxkeeper_config::PathStats>,
+    tracked_messages: Option<usize>,
+}
+
+impl OptionalFeatures {
+    pub fn from_config(config: &Config) -> OptionalFeatures {
+        OptionalFeatures {
+            local_sessions: config.sessions.local_sessions && config.ensemble.is_some(),
+            session_upgrading: config.sessions.local_session_upgrading,
+            local_session_weight: config.client.throttle.local_session_weight,
+            path_stats: config.path_stats(),
+            tracked_messages: config.tracked_messages(),
+        }
+    }
+
+    pub fn configure_replica(&self, replica: &mut Replica) {
+        if self.local_sessions {
+            replica.enable_local_sessions(self.session_upgrading);
+        }
+    }
+
+    /// Must run before the ports accept connections.
+    pub fn configure_ports(&self, clients: &ClientPort, peers: Option<&Arc<PeerShared>>) -> io::Result<()> {
+        if self.local_sessions {
+            lock(&clients.throttle).throttle.set_local_session_weight(self.local_session_weight);
+        }
+        if let Some(stats) = self.path_stats.clone().map(PathStats::start).transpose()? {
+            clients.path_stats.get_or_init(|| stats);
+        }
+        if let Some((peers, count)) = peers.zip(self.tracked_messages) {
+            peers.tracked_messages.get_or_init(|| count);
+        }
+        Ok(())
+    }
+}
