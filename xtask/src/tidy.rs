@@ -29,12 +29,17 @@ const EDGES: &[(&str, &[&str])] = &[
     // `tree` for the text of a quota.
     ("oxkeeper-cli", &["client", "recipes", "config", "tree", "types"]),
     ("oxkeeper-tools", &["storage", "tree", "proto", "types"]),
+    // `server` to dial a quorum port as a member does, `cli` for the export format.
+    ("oxkeeper-backup", &["server", "machine", "cli", "client", "config", "storage", "tree", "proto", "types"]),
     // `storage` for the names and the lock of a data directory.
     ("oxkeeper-scripts", &["client", "config", "storage", "tls", "types"]),
     // `proto` for the peers that its tests play, `recipes` for tests against its server.
     (
         "oxkeeper",
-        &["server", "cli", "tools", "scripts", "tls", "sasl", "zab", "config", "types", "client", "proto", "recipes"],
+        &[
+            "server", "backup", "cli", "tools", "scripts", "tls", "sasl", "zab", "config", "types", "client", "proto",
+            "recipes",
+        ],
     ),
     ("oxkeeper-compat", &["client", "recipes", "proto", "types", "storage", "tree"]),
     ("oxkeeper-bench", &["types", "proto", "client", "recipes", "tls", "sasl"]),

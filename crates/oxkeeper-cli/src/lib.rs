@@ -34,6 +34,13 @@ mod terminal;
 mod tree;
 mod words;
 
+/// The format of `export -R`, shared with `oxkeeper restore --subtree`.
+#[doc(hidden)]
+pub mod export {
+    pub use crate::subtree::entry::{Entry, Kind, below};
+    pub use crate::subtree::json::Writer;
+}
+
 use failure::Failure;
 use options::{Start, StartOptions};
 use output::Output;

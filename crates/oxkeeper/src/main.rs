@@ -45,6 +45,10 @@ enum Command {
     /// Exit with 0 if the local server is healthy, else with 1
     #[command(after_help = "Example:\n  oxkeeper healthcheck --ready")]
     Healthcheck(healthcheck::HealthcheckArguments),
+    /// Back up a running ensemble, once or continuously
+    Backup(Box<oxkeeper_backup::BackupArguments>),
+    /// Restore a backup to a point in time
+    Restore(oxkeeper_backup::RestoreArguments),
     /// Create zkServer.sh, zkCli.sh and the other script links
     #[command(display_order = LAST, after_help = "Example:\n  oxkeeper install-links /usr/local/bin")]
     InstallLinks {
@@ -101,6 +105,8 @@ fn main() -> ExitCode {
         Command::InstallLinks { dir, force } => oxkeeper_scripts::links::install(&dir, &names::all(), force),
         Command::FourLetterWord(arguments) => arguments.run(),
         Command::Healthcheck(arguments) => healthcheck::run(arguments),
+        Command::Backup(arguments) => arguments.run(),
+        Command::Restore(arguments) => arguments.run(),
         Command::Completions { shell } => generate::completions(shell),
         Command::Man { dir } => generate::man_pages(&dir),
         Command::Version => {

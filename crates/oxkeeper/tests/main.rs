@@ -2,6 +2,7 @@
 
 mod advisories;
 mod audit;
+mod backups;
 mod bad_input;
 mod bad_peers;
 mod caches;

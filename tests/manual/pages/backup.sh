@@ -1,6 +1,5 @@
 # shellcheck shell=bash disable=SC2154
 cli() { oxkeeper cli -server "127.0.0.1:$(port 2181)" --quiet "$@"; }
-has_only_the_backup() { [ "$(cli ls /)" = '[saved, zookeeper]' ] || fail "zk$host serves $(cli ls /)"; }
 
 for id in 1 2 3; do
   on $id
@@ -21,31 +20,36 @@ done
 for id in 1 2 3; do eventually serving $id; done
 
 on 1
-cli create /saved
-logged() { [[ $(oxkeeper txnlog "$root/var/lib/oxkeeper/version-2/log.100000001") == *closeSession* ]]; }
-eventually logged
-section "Back up"
-section "Verify"
-printed '^fine$'
-section "File tools"
-printed '/saved'
+cli create /app first
+section "Take a backup"
+printed '^safe through 0x'
 
-write_and_stop_all() {
-  for id in 1 2 3; do on $id; cli create /later$id; done
-  for id in 1 2 3; do on $id; section "Restore" 1; done
+# The job must be the backup itself, so that signals reach it.
+follow() {
+  block sh "Archive continuously" | sed 's/^sudo -u oxkeeper/exec/' >"$work/follow.sh"
+  rm -f "$work/follow.out"
+  bash "$work/follow.sh" >"$work/follow.out" 2>&1 &
+  follower=$!
+  eventually grep -q '^safe through' "$work/follow.out"
 }
+follow
+cli create /app/config good
+AT=$(date -u +%FT%T.%3NZ)
+cli deleteall /app
+eventually oxkeeper restore --at "$AT" --subtree / "$work/backup/zk" -
+section "Monitor and verify"
+printed 'intact$'
 
-write_and_stop_all
-for id in 1 2 3; do on $id; section "Restore" 2; done
-for id in 1 2 3; do on $id; eventually serving; has_only_the_backup; done
+section "Restore a subtree"
+[ "$(cli get /app/config)" = good ]
 
-# Again, but zk3 stays down.
-write_and_stop_all
-for id in 1 2; do
-  on $id
-  section "Restore" 2
-  ZXID=$(grep -Eo 'accept-data-loss-after 0x[0-9a-f]+' "$root/journal.out" | tail -n 1 | cut -d ' ' -f 2)
-  export ZXID
-  section "Accept data loss"
-done
-for id in 1 2; do on $id; eventually serving; has_only_the_backup; done
+cli set /app/config bad
+kill "$follower"
+wait "$follower"
+if oxkeeper backup --status "$work/backup/zk" --max-lag 1ns; then fail "--max-lag accepted a stopped backup"; fi
+for id in 1 2 3; do on $id; section "Restore an ensemble" 1; done
+for id in 1 2 3; do on $id; section "Restore an ensemble" 2; done
+for id in 1 2 3; do on $id; eventually serving; [ "$(cli get /app/config)" = good ]; done
+
+follow
+[[ $(oxkeeper restore --subtree /app/config "$work/backup/zk" -) == *'"good"'* ]]

@@ -144,7 +144,7 @@ impl Dial {
 }
 
 /// Looks the name up, and connects to the first of its addresses that answers, with TLS where servers have it among themselves.
-pub(super) fn connect(options: &PeerOptions, place: &Place, end: Instant) -> io::Result<(TcpStream, SocketAddr)> {
+pub(crate) fn connect(options: &PeerOptions, place: &Place, end: Instant) -> io::Result<(TcpStream, SocketAddr)> {
     let mut last = io::Error::new(io::ErrorKind::NotFound, "no address");
     for address in place.look_up()? {
         let left = end.saturating_duration_since(Instant::now());

@@ -311,11 +311,14 @@ mod extensions;
 mod http;
 mod optional;
 mod prometheus;
+mod quorum_dialer;
 mod sasl;
 mod tls;
 mod topology;
 
 pub use extensions::Extensions;
+
+pub use quorum_dialer::QuorumDialer;
 
 #[cfg(test)]
 mod tests;

@@ -1,0 +1,151 @@
+//! Writes the newest segment. A thread writes its snapshot, so that transactions never queue up on the leader meanwhile.
+
+use super::checksum::{self, Hasher};
+use super::manifest::{FileEntry, Segment};
+use crate::console::Progress;
+use crate::error::{Result, cannot, fatal};
+use crate::time::Time;
+use oxkeeper_storage::log::format;
+use oxkeeper_storage::names::{SnapshotFile, log_name};
+use oxkeeper_storage::snapshot::{self, SnapshotOptions};
+use oxkeeper_storage::{Dirs, RealDisk};
+use oxkeeper_tree::{ImageId, Tree};
+use oxkeeper_types::Zxid;
+use std::fs::File;
+use std::io::{BufWriter, Write};
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::thread::{self, JoinHandle};
+
+#[derive(Clone)]
+pub struct SharedTree(Arc<Mutex<Tree>>);
+
+impl SharedTree {
+    pub fn new(tree: Tree) -> SharedTree {
+        SharedTree(Arc::new(Mutex::new(tree)))
+    }
+
+    pub fn lock(&self) -> MutexGuard<'_, Tree> {
+        self.0.lock().expect("a panic ends the process")
+    }
+
+    /// Writes a frozen image to `dir`, thaws it, and reads the file back.
+    pub fn write_snapshot(&self, image: ImageId, dir: &Path) -> Result<SnapshotFile> {
+        let tree = self.lock();
+        let (zxid, digest, mut cursor) = (tree.image_zxid(image), tree.image_digest(image), tree.image_cursor(image));
+        drop(tree);
+        let progress = Progress::new("Writing the snapshot", None);
+        let mut next = |out: &mut Vec<u8>, bytes| {
+            let state = self.lock().image_next(&mut cursor, out, bytes);
+            progress.advance(out.len());
+            state
+        };
+        let (dirs, options) = (Dirs { snapshots: dir.into(), logs: dir.into() }, SnapshotOptions::default());
+        let file = snapshot::write_snapshot(Arc::new(RealDisk), &dirs, zxid, &options, digest, &mut next)?;
+        self.lock().thaw(image);
+        drop(progress);
+        snapshot::verify(&*Progress::new("Verifying the snapshot", Some(file.length)).disk(), &file)?;
+        Ok(file)
+    }
+}
+
+pub struct SegmentWriter {
+    dir: PathBuf,
+    pub tree: SharedTree,
+    /// Its file entries are current only after [`SegmentWriter::sync`].
+    segment: Segment,
+    snapshot_thread: Option<JoinHandle<Result<FileEntry>>>,
+    log: Option<Log>,
+}
+
+impl SegmentWriter {
+    /// Starts a segment with a snapshot of `tree`, which is the state at `time`.
+    pub fn start(dir: &Path, tree: SharedTree, time: Time) -> Result<SegmentWriter> {
+        let mut locked = tree.lock();
+        let (image, zxid, digest) = (locked.freeze(), locked.last_processed(), locked.digest());
+        drop(locked);
+        let (shared, target) = (tree.clone(), dir.to_owned());
+        let write = move || -> Result<FileEntry> {
+            let file = shared.write_snapshot(image, &target)?;
+            Ok(Hasher::of_file(&file.path, file.length)?.entry(&file.path))
+        };
+        let thread = thread::Builder::new().name("snapshot".into()).spawn(write);
+        let snapshot_thread = Some(thread.map_err(|error| fatal(format!("cannot start a thread: {error}")))?);
+        let (snapshot, log) = (FileEntry::default(), None);
+        let segment = Segment { first_zxid: zxid, last_zxid: zxid, from: time, until: time, digest, snapshot, log };
+        Ok(SegmentWriter { dir: dir.into(), tree, segment, snapshot_thread, log: None })
+    }
+
+    /// Continues a published segment. `tree` is the state at its end.
+    pub fn resume(dir: &Path, tree: Tree, segment: &Segment) -> Result<SegmentWriter> {
+        checksum::verify(dir, &segment.snapshot)?;
+        let reopen = |log: &FileEntry| Log::open(dir.join(&log.name), checksum::verify(dir, log)?);
+        let (tree, log) = (SharedTree::new(tree), segment.log.as_ref().map(reopen).transpose()?);
+        Ok(SegmentWriter { dir: dir.into(), tree, segment: segment.clone(), snapshot_thread: None, log })
+    }
+
+    pub fn segment(&self) -> &Segment {
+        &self.segment
+    }
+
+    /// Logs a transaction that was just applied to the tree.
+    pub fn append(&mut self, zxid: Zxid, txn: &[u8]) -> Result {
+        let mut bytes = Vec::new();
+        let log = match &mut self.log {
+            Some(log) => log,
+            None => {
+                bytes.extend(format::header());
+                self.log.insert(Log::open(self.dir.join(log_name(zxid)), Hasher::default())?)
+            }
+        };
+        format::write_record(&mut bytes, txn);
+        log.file.write_all(&bytes).map_err(cannot("write", &log.path))?;
+        log.hasher.update(&bytes);
+        (self.segment.last_zxid, self.segment.digest) = (zxid, self.tree.lock().digest());
+        Ok(())
+    }
+
+    /// Records that no transaction up to `time` is missing.
+    pub fn cover(&mut self, time: Time) {
+        self.segment.until = self.segment.until.max(time);
+    }
+
+    pub fn is_writing_snapshot(&self) -> bool {
+        self.snapshot_thread.as_ref().is_some_and(|thread| !thread.is_finished())
+    }
+
+    /// Waits until both files are on disk.
+    pub fn sync(&mut self) -> Result<Segment> {
+        if let Some(thread) = self.snapshot_thread.take() {
+            self.segment.snapshot = thread.join().expect("a panic ends the process")?;
+        }
+        if let Some(Log { path, file, hasher }) = &mut self.log {
+            file.flush().and_then(|()| file.get_ref().sync_data()).map_err(cannot("write", path))?;
+            self.segment.log = Some(hasher.entry(path));
+        }
+        // Writes to a deleted file succeed.
+        for file in self.segment.files() {
+            let path = self.dir.join(&file.name);
+            if path.metadata().map_err(cannot("find", &path))?.len() != file.bytes {
+                return Err(checksum::damaged(&path, "was changed by another program"));
+            }
+        }
+        Ok(self.segment.clone())
+    }
+}
+
+struct Log {
+    path: PathBuf,
+    file: BufWriter<File>,
+    hasher: Hasher,
+}
+
+impl Log {
+    /// Keeps the bytes that `hasher` covers. Any others were never published.
+    fn open(path: PathBuf, hasher: Hasher) -> Result<Log> {
+        let file = File::options().create(true).append(true).open(&path).map_err(cannot("open", &path))?;
+        file.set_len(hasher.bytes).map_err(cannot("truncate", &path))?;
+        super::sync_parent(&path)?;
+        Ok(Log { path, file: BufWriter::with_capacity(256 << 10, file), hasher })
+    }
+}

@@ -1,0 +1,115 @@
+//! Requires an administrator's credentials of a backup that has shown no member's.
+//!
+//! This enforces policy in the tool. Only quorum TLS or SASL keeps other programs from reading the quorum port.
+
+use crate::error::{Result, cannot, fatal};
+use clap::Args;
+use oxkeeper_client::Login;
+use oxkeeper_client::blocking::{Client, Options};
+use oxkeeper_client::tls::{self, Tls};
+use oxkeeper_config::{ClientAuth, Config, EnsembleConfig, jvm, read_text};
+use oxkeeper_tree::Tree;
+use oxkeeper_types::ensemble::HostPort;
+use oxkeeper_types::{Acl, ErrorCode, Id, Perms, path};
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// No node has this ACL version. Servers check the permission first, so a `setACL` with it tests ADMIN and changes nothing.
+const IMPOSSIBLE_VERSION: i32 = -2;
+
+#[derive(Args)]
+pub struct Credentials {
+    /// File with an administrator's digest credentials, USER:PASSWORD
+    #[arg(long, value_name = "FILE")]
+    auth_file: Option<PathBuf>,
+    /// An administrator's SASL login, as for `oxkeeper cli --login`
+    #[arg(long)]
+    login: Option<String>,
+}
+
+impl Credentials {
+    pub fn check(&self, config: &Config, properties: &[(String, String)], tree: &Tree, timeout: Duration) -> Result {
+        // A standalone server's files are protected by their permissions.
+        let Some(ensemble) = &config.ensemble else { return Ok(()) };
+        let has_certificate = ensemble.tls && config.security.quorum_tls.client_auth != ClientAuth::None;
+        if has_certificate || ensemble.sasl.learner_requires {
+            return Ok(());
+        }
+        let Some((path, reason)) = guarded_node(config, tree) else { return Ok(()) };
+        let refused = |error| {
+            fatal(format!(
+                "the backup needs an administrator's credentials, because {reason}: {error}. \
+                 Pass --auth-file, --login or a client certificate"
+            ))
+        };
+        let properties = jvm::properties(jvm::CLIENT, properties, &jvm::process_variable).map_err(fatal)?;
+        let tls = tls::properties::wanted(&|key| properties.get(key).cloned(), &Default::default()).map_err(fatal)?;
+        let servers = client_addresses(config, ensemble, tls.is_some())?;
+        let mut options = Options { connect_timeout: timeout, call_timeout: timeout, ..Options::default() };
+        if let Some(tls) = tls {
+            options.connector = Arc::new(Tls::with_options(tls).map_err(fatal)?);
+        }
+        if let Some(file) = &self.auth_file {
+            options.auth.push(("digest".into(), read_digest(file)?));
+        }
+        let connected = match Login::resolve(self.login.as_deref(), &properties).map_err(fatal)? {
+            Some(login) => Client::connect_with_login(&servers, options, login),
+            None => Client::connect(&servers, options),
+        };
+        let client = connected.map_err(refused)?;
+        let acl = tree.node(path).map(|node| node.acl().to_vec()).unwrap_or_default();
+        let result = client.set_acl(path, &acl, IMPOSSIBLE_VERSION);
+        let _ = client.close();
+        match result {
+            Err(error) if error.code() != Some(ErrorCode::BadVersion) => Err(refused(error)),
+            _ => Ok(()),
+        }
+    }
+}
+
+/// The node on which the caller needs ADMIN, and why. `None` if the ensemble has no administrator.
+fn guarded_node(config: &Config, tree: &Tree) -> Option<(&'static str, &'static str)> {
+    let security = &config.security;
+    let is_open = |acl: &Acl| acl.id == Id::anyone() && acl.perms.grants_any(Perms::ADMIN);
+    let has_super_user = security.super_digest.is_some()
+        || security.x509_super_user.is_some()
+        || security.sasl_super_password.is_some()
+        || !security.sasl_super_users.is_empty();
+    let needs_certificate = config.client.client_address.is_none()
+        && config.client.secure_client_address.is_some()
+        && security.client_tls.client_auth == ClientAuth::Need;
+    if tree.node("/").is_some_and(|root| !root.acl().iter().any(is_open)) {
+        Some(("/", "the ACL of / is restricted"))
+    } else if has_super_user {
+        // Read-only for all others.
+        Some((path::CONFIG, "the ensemble has a super user"))
+    } else if security.session_requires_sasl || security.enforced_schemes.is_some() || needs_certificate {
+        Some(("/", "the ensemble requires authentication"))
+    } else {
+        None
+    }
+}
+
+/// A member without a client address in its `server.N` line is assumed to use this file's port.
+fn client_addresses(config: &Config, ensemble: &EnsembleConfig, secure: bool) -> Result<String> {
+    let mut servers = BTreeSet::new();
+    for member in ensemble.members.members().values() {
+        let plain = member.client.as_ref().or(config.client.client_address.as_ref());
+        let tls = member.secure_client.as_ref().or(config.client.secure_client_address.as_ref());
+        let Some(address) = (if secure { tls.or(plain) } else { plain.or(tls) }) else { continue };
+        let host = if address.is_any() { &member.address().host } else { address.host() };
+        servers.insert(HostPort::new(host, address.port()).map_err(fatal)?.to_string());
+    }
+    Ok(Vec::from_iter(servers).join(","))
+}
+
+fn read_digest(file: &Path) -> Result<Vec<u8>> {
+    let text = read_text(file).map_err(cannot("read", file))?;
+    let text = text.ok_or_else(|| fatal(format!("--auth-file {}: no such file", file.display())))?;
+    match text.trim_matches(['\r', '\n']) {
+        line if line.contains(':') && !line.contains(['\r', '\n']) => Ok(line.into()),
+        _ => Err(fatal(format!("--auth-file {}: expected one line, USER:PASSWORD", file.display()))),
+    }
+}

@@ -1,0 +1,115 @@
+//! The `backup` command line.
+
+mod credentials;
+mod recorder;
+mod report;
+#[cfg(test)]
+mod tests;
+
+use crate::archive::Archive;
+use crate::error::{Result, exit_code, fatal};
+use crate::source::Source;
+use crate::source::ensemble::{self, EnsembleSource};
+use crate::source::standalone::StandaloneSource;
+use crate::time::parse_duration;
+use clap::Args;
+use recorder::Recorder;
+use signal_hook::consts::{SIGINT, SIGTERM};
+use std::path::{Path, PathBuf};
+use std::process::ExitCode;
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+use std::time::Duration;
+
+/// The arguments of `oxkeeper backup`.
+#[derive(Args)]
+#[command(
+    override_usage = "oxkeeper backup [OPTIONS] <ZOO_CFG> <ARCHIVE>\n       \
+                      oxkeeper backup --status <ARCHIVE> [--max-lag <DURATION>] [--json]\n       \
+                      oxkeeper backup --verify <ARCHIVE> [--max-lag <DURATION>] [--json]",
+    after_help = "Examples:\n  oxkeeper backup /etc/oxkeeper/zoo.cfg /backup/zk\n  \
+                  oxkeeper backup --follow --keep 7d /etc/oxkeeper/zoo.cfg /backup/zk"
+)]
+pub struct BackupArguments {
+    /// Any member's configuration, for its addresses and credentials
+    #[arg(required_unless_present = "inspect", conflicts_with = "inspect")]
+    zoo_cfg: Option<PathBuf>,
+    /// Directory to create or add to
+    #[arg(required_unless_present = "inspect")]
+    archive: Option<PathBuf>,
+    /// Keep archiving transactions until SIGTERM or Ctrl-C
+    #[arg(long, conflicts_with = "inspect")]
+    follow: bool,
+    /// Delete what is not needed to restore this far back [default: keep all]
+    #[arg(long, value_name = "DURATION", value_parser = parse_duration, conflicts_with = "inspect")]
+    keep: Option<Duration>,
+    /// How often to make new transactions safe
+    #[arg(long, value_name = "DURATION", value_parser = parse_duration, default_value = "1s", requires = "follow")]
+    interval: Duration,
+    /// How often to add a snapshot
+    #[arg(long, value_name = "DURATION", value_parser = parse_duration, default_value = "6h", requires = "follow")]
+    snapshot_every: Duration,
+    /// How long to retry before the first success
+    #[arg(long, value_name = "DURATION", value_parser = parse_duration, default_value = "15s")]
+    timeout: Duration,
+    #[command(flatten)]
+    credentials: credentials::Credentials,
+    /// Set a system property, as for Java
+    #[arg(short = 'D', value_name = "KEY=VALUE")]
+    properties: Vec<String>,
+    /// List an archive's ranges and its lag
+    #[arg(long, value_name = "ARCHIVE", group = "inspect")]
+    status: Option<PathBuf>,
+    /// Like --status, and check and replay every file
+    #[arg(long, value_name = "ARCHIVE", group = "inspect")]
+    verify: Option<PathBuf>,
+    /// Exit with 1 if the archive lags by more than this
+    #[arg(long, value_name = "DURATION", value_parser = parse_duration, conflicts_with = "zoo_cfg")]
+    max_lag: Option<Duration>,
+    /// Print one JSON object per line
+    #[arg(long)]
+    json: bool,
+}
+
+impl BackupArguments {
+    /// Runs the command.
+    pub fn run(&self) -> ExitCode {
+        exit_code(match (&self.zoo_cfg, &self.archive, self.status.as_ref().or(self.verify.as_ref())) {
+            (.., Some(archive)) => report::inspect(archive, self.verify.is_some(), self.max_lag, self.json),
+            (Some(zoo_cfg), Some(archive), None) => self.back_up(zoo_cfg, archive),
+            _ => unreachable!("clap requires one of the two forms"),
+        })
+    }
+
+    fn back_up(&self, zoo_cfg: &Path, archive: &Path) -> Result {
+        let &BackupArguments { follow, keep, interval, snapshot_every, timeout, json, .. } = self;
+        let pairs = self.properties.iter().map(|word| word.split_once('=').unwrap_or((word, "")));
+        let properties: Vec<_> = pairs.map(|(key, value)| (key.to_owned(), value.to_owned())).collect();
+        let config = crate::config::load(zoo_cfg, &properties)?;
+        // An archive holds every node, whatever its ACL.
+        rustix::process::umask(rustix::fs::Mode::from_raw_mode(0o077));
+        let stop = if follow { stop_on_signal()? } else { Arc::default() };
+        let source: Box<dyn Source> = match &config.ensemble {
+            Some(members) => {
+                let options = ensemble::Options { follow, interval, timeout, stop: stop.clone() };
+                Box::new(EnsembleSource::new(&config, members, options)?)
+            }
+            None => Box::new(StandaloneSource::new(&config, interval)?),
+        };
+        let check_digests = config.tree.digest_enabled;
+        let options = recorder::Options { follow, keep, snapshot_every, timeout, check_digests, json, stop };
+        let authorise = |tree: &oxkeeper_tree::Tree| self.credentials.check(&config, &properties, tree, timeout);
+        Recorder::new(&*source, Archive::open_for_backup(archive)?, options, &authorise).run()
+    }
+}
+
+/// The first signal sets the flag; a second one exits at once.
+fn stop_on_signal() -> Result<Arc<AtomicBool>> {
+    let stop = Arc::new(AtomicBool::new(false));
+    for signal in [SIGTERM, SIGINT] {
+        signal_hook::flag::register_conditional_shutdown(signal, 130, stop.clone())
+            .and_then(|_| signal_hook::flag::register(signal, stop.clone()))
+            .map_err(|error| fatal(format!("cannot handle signals: {error}")))?;
+    }
+    Ok(stop)
+}

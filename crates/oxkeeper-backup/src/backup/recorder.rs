@@ -1,0 +1,288 @@
+//! Moves a source's history into the archive, and publishes only what is committed, verified and on disk.
+
+use super::report::Reporter;
+use crate::archive::segment_writer::{SegmentWriter, SharedTree};
+use crate::archive::{Archive, replay};
+use crate::console::note;
+use crate::error::{Error, Result, fatal, unavailable};
+use crate::source::{Event, Source, Stream};
+use crate::time::Time;
+use bytes::Bytes;
+use oxkeeper_proto::txn::{DIGEST_VERSION, Txn, TxnEntry};
+use oxkeeper_tree::Tree;
+use oxkeeper_types::{Epoch, Zxid};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::time::{Duration, Instant};
+
+/// A log that exceeds both this and its snapshot ends the segment, which bounds the time of a restore.
+const LOG_BYTES_MAX: u64 = 512 << 20;
+/// Each attempt may cost the leader a snapshot, so repeated failures back off up to this.
+const PAUSE_MAX: Duration = Duration::from_secs(30);
+const PAUSE_MIN: Duration = Duration::from_millis(25);
+
+pub struct Options {
+    pub follow: bool,
+    pub keep: Option<Duration>,
+    pub snapshot_every: Duration,
+    pub timeout: Duration,
+    pub check_digests: bool,
+    pub json: bool,
+    pub stop: Arc<AtomicBool>,
+}
+
+type Authorise<'a> = &'a dyn Fn(&Tree) -> Result;
+
+pub struct Recorder<'a> {
+    source: &'a dyn Source,
+    archive: Archive,
+    options: Options,
+    /// Called once, before anything is published.
+    authorise: Option<Authorise<'a>>,
+    reporter: Reporter,
+    /// Kept between connections, and only if it holds nothing unpublished.
+    writer: Option<SegmentWriter>,
+    needs_snapshot: bool,
+    pause: Duration,
+}
+
+impl<'a> Recorder<'a> {
+    pub fn new(source: &'a dyn Source, archive: Archive, options: Options, authorise: Authorise<'a>) -> Recorder<'a> {
+        let (reporter, needs_snapshot, authorise) = (Reporter::new(options.json), !options.follow, Some(authorise));
+        Recorder { source, archive, options, authorise, reporter, writer: None, needs_snapshot, pause: PAUSE_MIN }
+    }
+
+    pub fn run(mut self) -> Result {
+        let known = &self.archive.manifest.source;
+        if !known.is_empty() && known.is_disjoint(&self.source.names()) {
+            return Err(self.foreign(format!("it was taken from {}", Vec::from_iter(known.clone()).join(", "))));
+        }
+        let started = Instant::now();
+        while !self.is_stopping() {
+            match self.connect_and_record() {
+                Ok(()) => break,
+                Err(error @ Error::Fatal(_)) => return Err(error),
+                Err(_) if self.is_stopping() => break,
+                // Failing from the start suggests a wrong configuration.
+                Err(error) if !self.reporter.has_reported() && started.elapsed() >= self.options.timeout => {
+                    return Err(error);
+                }
+                Err(Error::Unavailable(why)) => note(format!("warning: {why}; retrying")),
+                Err(Error::Inconsistent(why)) => {
+                    note(format!("warning: {why}; requesting a snapshot"));
+                    (self.needs_snapshot, self.writer) = (true, None);
+                }
+            }
+            if let Some(newest) = self.archive.newest().filter(|_| self.reporter.has_reported()) {
+                self.reporter.report(newest, false);
+            }
+            let paused = Instant::now();
+            while paused.elapsed() < self.pause && !self.is_stopping() {
+                std::thread::sleep(PAUSE_MIN);
+            }
+        }
+        if self.reporter.has_reported() { Ok(()) } else { Err(fatal("stopped before anything was archived")) }
+    }
+
+    fn is_stopping(&self) -> bool {
+        self.options.stop.load(Relaxed)
+    }
+
+    fn foreign(&self, why: String) -> Error {
+        fatal(format!("{} belongs to another ensemble: {why}. Use a new directory", self.archive.dir.display()))
+    }
+
+    fn connect_and_record(&mut self) -> Result {
+        if let (None, false, Some(newest)) = (&self.writer, self.needs_snapshot, self.archive.newest()) {
+            let tree = replay::load(&self.archive.dir, newest, |_| true)?;
+            self.writer = Some(SegmentWriter::resume(&self.archive.dir, tree, newest)?);
+        }
+        let after = self.writer.as_ref().map(|writer| resume_point(writer.segment().last_zxid));
+        let mut stream = self.source.open(after, Epoch(self.archive.manifest.highest_epoch))?;
+        self.pause = PAUSE_MAX.min(self.pause * 2);
+        // Frees the old tree before a new one arrives.
+        let resumable = self.writer.take().filter(|_| !stream.starts_with_snapshot());
+        let is_resumed = resumable.is_some();
+        let mut writer = match resumable {
+            Some(writer) => self.catch_up(&mut *stream, writer)?,
+            None => self.start_from_snapshot(&mut *stream)?,
+        };
+        self.needs_snapshot = false;
+        self.archive.manifest.highest_epoch = self.archive.manifest.highest_epoch.max(stream.epoch().0);
+        let connected = Instant::now();
+        let result = if self.options.follow { self.follow(&mut *stream, &mut writer) } else { Ok(()) };
+        drop(stream);
+        // After a failed write, a second sync could succeed without having written anything.
+        if !matches!(result, Err(Error::Fatal(_))) {
+            self.publish(&mut writer, true)?;
+            self.writer = Some(writer);
+        }
+        if is_resumed || connected.elapsed() > PAUSE_MAX {
+            self.pause = PAUSE_MIN;
+        }
+        result
+    }
+
+    fn next(&self, stream: &mut dyn Stream) -> Result<Event> {
+        if self.is_stopping() { Err(unavailable("stopped")) } else { stream.next() }
+    }
+
+    /// Continues the newest segment. On failure the writer is dropped, since it may hold uncommitted transactions.
+    fn catch_up(&mut self, stream: &mut dyn Stream, mut writer: SegmentWriter) -> Result<SegmentWriter> {
+        let (last, digest) = (writer.segment().last_zxid, writer.segment().digest);
+        let mut is_same_history = resume_point(last) == last;
+        loop {
+            match self.next(stream)? {
+                Event::Idle => {}
+                Event::Txn(txn) if is_same_history => self.record(&mut writer, &txn)?,
+                Event::Txn(txn) => {
+                    let entry = decode(&txn)?;
+                    is_same_history = entry.header.zxid == last;
+                    if is_same_history && self.digest_matches(&entry, digest) == Some(false) {
+                        return Err(self.foreign(format!("its data at {last} differs from the server's")));
+                    }
+                }
+                Event::CaughtUp(time) if is_same_history => {
+                    self.authorise.take().map_or(Ok(()), |authorise| authorise(&writer.tree.lock()))?;
+                    writer.cover(time);
+                    return Ok(writer);
+                }
+                Event::CaughtUp(_) => return Err(Error::Inconsistent(format!("the server lacks transaction {last}"))),
+            }
+        }
+    }
+
+    /// Applies transactions to the source's snapshot until it is exact.
+    fn receive_tree(&self, stream: &mut dyn Stream) -> Result<(Tree, Time)> {
+        let mut tree = stream.read_snapshot()?;
+        // On a fuzzy tree, only the last digest has to match.
+        let (mut matches, mut last_write) = (true, Time::default());
+        loop {
+            match self.next(stream)? {
+                Event::Idle => {}
+                Event::Txn(txn) => {
+                    if let Some(entry) = apply(&mut tree, &txn)? {
+                        matches = self.digest_matches(&entry, tree.digest()).unwrap_or(matches);
+                        last_write = time_of(&entry);
+                    }
+                }
+                Event::CaughtUp(time) if matches => return Ok((tree, time.max(last_write))),
+                Event::CaughtUp(_) => return Err(digest_mismatch(tree.last_processed())),
+            }
+        }
+    }
+
+    fn start_from_snapshot(&mut self, stream: &mut dyn Stream) -> Result<SegmentWriter> {
+        let (mut tree, time) = self.receive_tree(stream)?;
+        self.authorise.take().map_or(Ok(()), |authorise| authorise(&tree))?;
+        if let Some(newest) = self.archive.newest() {
+            let (last, zxid) = (newest.last_zxid, tree.last_processed());
+            // ZooKeeper labels an idle tree with the start of the epoch, Oxkeeper with its last transaction.
+            if (zxid == last || zxid < last && last.counter() == 0) && tree.digest() == newest.digest {
+                tree.set_last_processed(last);
+                let mut writer = SegmentWriter::resume(&self.archive.dir, tree, newest)?;
+                writer.cover(time);
+                return Ok(writer);
+            }
+            if zxid <= last {
+                return Err(self.foreign(format!("it ends at {last}, but the server has other data at {zxid}")));
+            }
+            if self.options.follow {
+                note(format!(
+                    "warning: continuing from a snapshot; the archive has a gap from {} to {time}",
+                    newest.until
+                ));
+            }
+        }
+        self.archive.prepare()?;
+        SegmentWriter::start(&self.archive.dir, SharedTree::new(tree), time)
+    }
+
+    fn follow(&mut self, stream: &mut dyn Stream, writer: &mut SegmentWriter) -> Result {
+        let mut is_due = true;
+        while !self.is_stopping() {
+            if is_due && !writer.is_writing_snapshot() {
+                is_due = false;
+                self.publish(writer, false)?;
+                self.rotate_if_due(writer)?;
+            }
+            match stream.next()? {
+                Event::Idle => {}
+                Event::Txn(txn) => self.record(writer, &txn)?,
+                Event::CaughtUp(time) => {
+                    writer.cover(time);
+                    is_due = true;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn record(&self, writer: &mut SegmentWriter, txn: &Bytes) -> Result {
+        let Some(entry) = apply(&mut writer.tree.lock(), txn)? else { return Ok(()) };
+        if self.digest_matches(&entry, writer.tree.lock().digest()) == Some(false) {
+            return Err(digest_mismatch(entry.header.zxid));
+        }
+        writer.cover(time_of(&entry));
+        writer.append(entry.header.zxid, txn)
+    }
+
+    fn publish(&mut self, writer: &mut SegmentWriter, is_final: bool) -> Result {
+        self.archive.manifest.source = self.source.names();
+        self.archive.publish(writer.sync()?, self.options.keep)?;
+        self.reporter.report(writer.segment(), is_final);
+        Ok(())
+    }
+
+    fn rotate_if_due(&mut self, writer: &mut SegmentWriter) -> Result {
+        let segment = writer.segment();
+        let is_old = segment.until.since(segment.from) >= self.options.snapshot_every;
+        if segment.log.as_ref().is_some_and(|log| is_old || log.bytes > LOG_BYTES_MAX.max(segment.snapshot.bytes)) {
+            self.archive.prepare()?;
+            *writer = SegmentWriter::start(&self.archive.dir, writer.tree.clone(), segment.until)?;
+        }
+        Ok(())
+    }
+
+    /// `None` if there is nothing to compare.
+    fn digest_matches(&self, entry: &TxnEntry, digest: u64) -> Option<bool> {
+        let expected = entry.digest.filter(|digest| self.options.check_digests && digest.version == DIGEST_VERSION);
+        expected.map(|expected| expected.tree_digest == digest)
+    }
+}
+
+/// Requests the last transaction again: other ensembles use the same zxids, but their digests differ.
+fn resume_point(last: Zxid) -> Zxid {
+    if last.counter() > 1 { Zxid(last.0 - 1) } else { last }
+}
+
+/// Capped, so that a leader with a fast clock can neither hide lag nor expire the archive.
+fn time_of(entry: &TxnEntry) -> Time {
+    Time(entry.header.time).min(Time::now())
+}
+
+fn decode(txn: &Bytes) -> Result<TxnEntry> {
+    TxnEntry::read(txn).map_err(|error| Error::Inconsistent(format!("cannot decode a transaction: {error}")))
+}
+
+/// `None` if the tree already has the transaction.
+fn apply(tree: &mut Tree, txn: &Bytes) -> Result<Option<TxnEntry>> {
+    let entry = decode(txn)?;
+    let (last, zxid) = (tree.last_processed(), entry.header.zxid);
+    if last.0.checked_add(1) == Some(zxid.0) || zxid.epoch() > last.epoch() && zxid.counter() == 1 {
+        tree.replay(&entry);
+        return Ok(Some(entry));
+    }
+    // ZooKeeper 3.9 logs a malformed request under the current zxid, which can be the start of an epoch.
+    if zxid <= last || zxid.counter() == 0 && matches!(entry.txn, Txn::Error { .. }) {
+        return Ok(None);
+    }
+    Err(Error::Inconsistent(format!("the transactions between {last} and {zxid} are missing")))
+}
+
+fn digest_mismatch(zxid: Zxid) -> Error {
+    Error::Inconsistent(format!(
+        "the data at {zxid} does not match the server's digest (compare the members with `oxkeeper hash`; \
+         -Dzookeeper.digest.enabled=false skips this check)"
+    ))
+}

@@ -1,0 +1,158 @@
+//! The recorder against scripted sources, for histories that real servers produce only rarely.
+
+use super::recorder::{Options, Recorder};
+use crate::archive::{Archive, list};
+use crate::error::{Result, fatal, unavailable};
+use crate::restore::point::{self, Point};
+use crate::source::{Event, Source, Stream};
+use crate::time::Time;
+use oxkeeper_proto::txn::{DIGEST_VERSION, Txn, TxnDigest, TxnEntry, TxnHeader};
+use oxkeeper_tree::Tree;
+use oxkeeper_types::acl::open_acl;
+use oxkeeper_types::{Epoch, OpCode, SessionId, Zxid};
+use std::cell::RefCell;
+use std::collections::{BTreeSet, VecDeque};
+use std::path::PathBuf;
+use std::time::Duration;
+
+const END: &str = "end of script";
+
+/// A history is a word. Its Nth letter is a node, created by transaction N at N seconds.
+fn build(history: &str) -> (Tree, Vec<u8>) {
+    let (mut tree, mut bytes) = (Tree::new(Default::default()), Vec::new());
+    for (name, n) in history.chars().zip(1..) {
+        let header = TxnHeader { session: SessionId(1), cxid: 0, zxid: Zxid(n), time: n * 1000 };
+        let (op, path, acl) = (OpCode::Create, format!("/{name}"), open_acl());
+        let txn = Txn::Create { op, path, data: None, acl, ephemeral: false, parent_cversion: n as i32 };
+        let mut entry = TxnEntry { header, txn, digest: None };
+        tree.replay(&entry);
+        entry.digest = Some(TxnDigest { version: DIGEST_VERSION, tree_digest: tree.digest() });
+        bytes.clear();
+        entry.write(&mut bytes);
+    }
+    (tree, bytes)
+}
+
+/// One connection. `WORD@N` is a snapshot labelled with zxid N, `WORD` the last transaction of that history, `.` caught up.
+struct Connection(VecDeque<&'static str>, Time);
+
+impl Stream for Connection {
+    fn epoch(&self) -> Epoch {
+        Epoch(7)
+    }
+    fn starts_with_snapshot(&self) -> bool {
+        self.0[0].contains('@')
+    }
+    fn read_snapshot(&mut self) -> Result<Tree> {
+        let (history, zxid) = self.0.pop_front().unwrap().split_once('@').unwrap();
+        let mut tree = build(history).0;
+        tree.set_last_processed(Zxid(zxid.parse().unwrap()));
+        self.1 = Time(history.len() as i64 * 1000);
+        Ok(tree)
+    }
+    fn next(&mut self) -> Result<Event> {
+        match self.0.pop_front().ok_or(unavailable("disconnected"))? {
+            "." => Ok(Event::CaughtUp(self.1)),
+            history => Ok(Event::Txn(build(history).1.into())),
+        }
+    }
+}
+
+struct Script(RefCell<VecDeque<&'static str>>);
+
+impl Source for Script {
+    fn names(&self) -> BTreeSet<String> {
+        ["script".into()].into()
+    }
+    fn open(&self, _: Option<Zxid>, _: Epoch) -> Result<Box<dyn Stream + '_>> {
+        let words = self.0.borrow_mut().pop_front().ok_or(fatal(END))?;
+        Ok(Box::new(Connection(words.split(' ').collect(), Time(0))))
+    }
+}
+
+struct Recorded {
+    dir: PathBuf,
+    error: String,
+}
+
+fn record(connections: &[&'static str]) -> Recorded {
+    record_with(connections, None, Duration::MAX)
+}
+
+fn record_with(connections: &[&'static str], keep: Option<Duration>, snapshot_every: Duration) -> Recorded {
+    let dir = std::env::temp_dir().join(format!("oxkeeper-recorder-{}", oxkeeper_server::seed::from_system()));
+    let (timeout, stop) = (Duration::MAX, Default::default());
+    let options = Options { follow: true, keep, snapshot_every, timeout, check_digests: true, json: false, stop };
+    let script = Script(RefCell::new(connections.iter().copied().collect()));
+    let result = Recorder::new(&script, Archive::open_for_backup(&dir).unwrap(), options, &|_| Ok(())).run();
+    Recorded { dir, error: result.unwrap_err().to_string() }
+}
+
+impl Recorded {
+    fn ranges(&self) -> Vec<(i64, i64)> {
+        Archive::open(&self.dir).unwrap().manifest.segments.iter().map(|s| (s.first_zxid.0, s.last_zxid.0)).collect()
+    }
+    fn restores(&self, point: Option<Point>, history: &str) -> bool {
+        let tree = point::load(&Archive::open(&self.dir).unwrap(), point);
+        tree.is_ok_and(|tree| tree.digest() == build(history).0.digest())
+    }
+}
+
+impl Drop for Recorded {
+    fn drop(&mut self) {
+        let _ = std::fs::remove_dir_all(&self.dir);
+    }
+}
+
+#[test]
+fn a_fuzzy_snapshot_is_archived_only_once_it_is_exact() {
+    let recorded = record(&["abc@1 a ab abc . abcd"]);
+    assert_eq!(recorded.ranges(), [(3, 4)]);
+    assert!(recorded.restores(Some(Point::Zxid(Zxid(3))), "abc"));
+    assert_eq!(Archive::open(&recorded.dir).unwrap().manifest.highest_epoch, 7);
+    assert!(!record(&["abc@1 ab ."]).dir.exists());
+}
+
+#[test]
+fn the_history_of_a_leader_that_never_got_a_quorum_is_discarded() {
+    assert_eq!(record(&["a@1 . ab", "ab abx abxy", "abxyz@5"]).ranges(), [(1, 2)]);
+    let recorded = record(&["a@1 . ab", "ab abx abxy", "ab abc ."]);
+    assert_eq!((recorded.ranges(), recorded.error.as_str()), (vec![(1, 3)], END));
+    assert!(recorded.restores(None, "abc"));
+}
+
+#[test]
+fn a_missing_transaction_or_a_wrong_digest_ends_the_segment() {
+    for first in ["a@1 . ab abcd .", "a@1 . ab axc ."] {
+        let recorded = record(&[first, "abcde@5 ."]);
+        assert_eq!(recorded.ranges(), [(1, 2), (5, 5)]);
+        assert!(recorded.restores(Some(Point::Time(Time(2000))), "ab") && recorded.restores(None, "abcde"));
+        assert!(!recorded.restores(Some(Point::Time(Time(3500))), "ab"));
+    }
+}
+
+#[test]
+fn another_history_with_the_same_zxids_is_refused() {
+    for second in ["xy .", "xy@2 .", "a@1 ."] {
+        let recorded = record(&["a@1 . ab", second]);
+        assert!(recorded.error.contains("belongs to another ensemble"), "{}", recorded.error);
+        assert!(recorded.restores(None, "ab"));
+    }
+}
+
+#[test]
+fn a_snapshot_of_the_archived_state_leaves_no_gap() {
+    assert_eq!(record(&["a@1 . ab", "ab@2 . abc"]).ranges(), [(1, 3)]);
+}
+
+#[test]
+fn retention_keeps_every_point_of_its_window() {
+    let connections = ["a@1 .", "ab abc .", "abc abcd abcde .", "abcde abcdef abcdefg ."];
+    let recorded = record_with(&connections, Some(Duration::from_secs(3)), Duration::from_secs(2));
+    assert_eq!(recorded.ranges(), [(3, 5), (5, 7), (7, 7)]);
+    for ms in [4000, 4999, 5000, 6500, 7000] {
+        assert!(recorded.restores(Some(Point::Time(Time(ms))), &"abcdefg"[..ms as usize / 1000]), "{ms}");
+    }
+    let files = Vec::from_iter(list(&recorded.dir).unwrap()).join(" ");
+    assert_eq!(files, ".oxkeeper.lock log.4 log.6 manifest.json snapshot.3 snapshot.5 snapshot.7");
+}

@@ -1,0 +1,17 @@
+//! `oxkeeper backup` and `oxkeeper restore`.
+//!
+//! A backup keeps its own copy of the tree, fed by a `source`: the leader, or a standalone server's files. It checks each
+//! transaction's digest against that tree and writes snapshots of it, so the snapshots in the `archive` are exact even though
+//! ZooKeeper's are fuzzy. docs/FORMATS.md describes the archive.
+
+mod archive;
+mod backup;
+mod config;
+mod console;
+mod error;
+mod restore;
+mod source;
+mod time;
+
+pub use backup::BackupArguments;
+pub use restore::RestoreArguments;

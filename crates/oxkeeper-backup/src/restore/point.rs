@@ -1,0 +1,69 @@
+//! Resolves `--at` to a tree. A point that the archive does not cover is refused, never rounded.
+
+use crate::archive::manifest::{Segment, parse_zxid};
+use crate::archive::{Archive, replay};
+use crate::error::{Result, fatal};
+use crate::time::Time;
+use oxkeeper_tree::Tree;
+use oxkeeper_types::Zxid;
+use std::fmt;
+use std::str::FromStr;
+
+#[derive(Clone, Copy)]
+pub enum Point {
+    Zxid(Zxid),
+    Time(Time),
+}
+
+impl FromStr for Point {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> std::result::Result<Point, Self::Err> {
+        let time = text.parse().ok().map(|time: jiff::Timestamp| Point::Time(Time(time.as_millisecond())));
+        time.or(parse_zxid(text).map(Point::Zxid)).ok_or(
+            "expected a zxid such as 0x100000a2f, or a time with its UTC offset such as 2026-03-01T09:30:00Z \
+             or '2026-03-01 10:30+01:00'",
+        )
+    }
+}
+
+impl fmt::Display for Point {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Point::Zxid(zxid) => write!(f, "{zxid}"),
+            Point::Time(time) => write!(f, "{time}"),
+        }
+    }
+}
+
+impl Point {
+    fn compare(self, zxid: Zxid, time: Time) -> std::cmp::Ordering {
+        match self {
+            Point::Zxid(own) => own.cmp(&zxid),
+            Point::Time(own) => own.cmp(&time),
+        }
+    }
+}
+
+pub fn load(archive: &Archive, point: Option<Point>) -> Result<Tree> {
+    let segments = &archive.manifest.segments;
+    let point = point.unwrap_or(Point::Zxid(archive.newest().expect("an open archive has a segment").last_zxid));
+    let is_earlier = |segment: &&Segment| point.compare(segment.last_zxid, segment.until).is_gt();
+    let is_later = |segment: &&Segment| point.compare(segment.first_zxid, segment.from).is_lt();
+    let mut covering = segments.iter().rev().filter(|segment| !is_earlier(segment) && !is_later(segment));
+    let Some(segment) = covering.next() else {
+        let before = segments.iter().rfind(is_earlier).map(|s| format!("{} ({}) before it", s.last_zxid, s.until));
+        let after = segments.iter().find(is_later).map(|s| format!("{} ({}) after it", s.first_zxid, s.from));
+        let nearest = Vec::from_iter(before.into_iter().chain(after)).join(" and ");
+        return Err(fatal(format!("{point} is outside the archive. Nearest for --at: {nearest}")));
+    };
+    let replay = |segment| replay::load(&archive.dir, segment, |txn| point.compare(txn.zxid, Time(txn.time)).is_ge());
+    // The boundary between two segments survives damage to either.
+    let tree = replay(segment).or_else(|error| covering.next().map_or(Err(error), replay))?;
+    match (point, tree.last_processed()) {
+        (Point::Zxid(zxid), reached) if zxid != reached => {
+            Err(fatal(format!("the archive has no transaction {zxid}. Nearest for --at: {reached} before it")))
+        }
+        _ => Ok(tree),
+    }
+}

@@ -1,0 +1,93 @@
+//! Packets and snapshots on a connection to a quorum port.
+
+use super::POLL_INTERVAL;
+use crate::archive::replay::tree_options;
+use crate::console::Progress;
+use bytes::{Buf, Bytes};
+use oxkeeper_machine::net::TcpStream;
+use oxkeeper_proto::quorum::{self, Packet, PacketRead, SNAP_SIGNATURE};
+use oxkeeper_tree::{ImageLoader, Tree};
+use std::io::{self, ErrorKind, Read, Write};
+use std::time::{Duration, Instant};
+
+/// Generous, because `jute.maxbuffer` is often a JVM flag that the backup does not see.
+const PACKET_BYTES_MAX: usize = 256 << 20;
+
+pub struct Connection {
+    socket: TcpStream,
+    buffer: Vec<u8>,
+    unread: Bytes,
+    /// How long the server may stay silent.
+    pub timeout: Duration,
+    last_read: Instant,
+}
+
+impl Connection {
+    pub fn new(socket: TcpStream, timeout: Duration) -> io::Result<Connection> {
+        socket.set_nodelay(true)?;
+        socket.set_write_timeout(Some(timeout))?;
+        socket.set_read_timeout(Some(POLL_INTERVAL))?;
+        Ok(Connection { socket, buffer: vec![0; 256 << 10], unread: Bytes::new(), timeout, last_read: Instant::now() })
+    }
+
+    pub fn send(&mut self, packet: Packet) -> io::Result<()> {
+        let mut bytes = Vec::new();
+        packet.write(&mut bytes);
+        (&self.socket).write_all(&bytes)
+    }
+
+    /// Returns a buffered packet, or else waits briefly for more bytes.
+    pub fn poll(&mut self) -> io::Result<Option<Packet>> {
+        match quorum::read(&self.unread, PACKET_BYTES_MAX).map_err(io::Error::other)? {
+            PacketRead::Whole { packet, consumed } => {
+                self.unread.advance(consumed);
+                Ok(Some(packet))
+            }
+            PacketRead::Partial => self.fill().map(|()| None),
+        }
+    }
+
+    pub fn receive(&mut self) -> io::Result<Packet> {
+        loop {
+            if let Some(packet) = self.poll()? {
+                return Ok(packet);
+            }
+        }
+    }
+
+    /// Reads what follows a SNAP packet.
+    pub fn receive_snapshot(&mut self) -> io::Result<Tree> {
+        let (mut loader, progress) = (ImageLoader::new(tree_options()), Progress::new("Receiving a snapshot", None));
+        while !loader.is_done() {
+            if self.unread.is_empty() {
+                self.fill()?;
+            }
+            let taken = loader.feed(&self.unread).map_err(io::Error::other)?;
+            self.unread.advance(taken);
+            progress.advance(taken);
+        }
+        let length = size_of::<i32>() + SNAP_SIGNATURE.len();
+        while self.unread.len() < length {
+            self.fill()?;
+        }
+        if !self.unread.split_to(length).ends_with(SNAP_SIGNATURE.as_bytes()) {
+            return Err(io::Error::other("the snapshot lacks its signature"));
+        }
+        Ok(loader.finish().map_err(io::Error::other)?.tree)
+    }
+
+    fn fill(&mut self) -> io::Result<()> {
+        match (&self.socket).read(&mut self.buffer) {
+            Ok(0) => Err(io::Error::other("the server closed the connection")),
+            Ok(count) => {
+                let mut bytes = Vec::from(std::mem::take(&mut self.unread));
+                bytes.extend_from_slice(&self.buffer[..count]);
+                (self.unread, self.last_read) = (bytes.into(), Instant::now());
+                Ok(())
+            }
+            Err(error) if !matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::Interrupted) => Err(error),
+            Err(_) if self.last_read.elapsed() < self.timeout => Ok(()),
+            Err(_) => Err(io::Error::other(format!("no response for {:?}", self.timeout))),
+        }
+    }
+}

@@ -1,0 +1,143 @@
+//! Finds the leader by dialling every member's quorum port. The backup takes no part in elections.
+
+use super::connection::Connection;
+use super::observer::Observer;
+use super::{POLL_INTERVAL, Source, Stream};
+use crate::error::{Result, fatal, unavailable};
+use oxkeeper_config::{Config, EnsembleConfig};
+use oxkeeper_proto::quorum::{LEARNER_PROTOCOL, LearnerInfo, Packet};
+use oxkeeper_server::peer::address::Place;
+use oxkeeper_server::settings::QuorumDialer;
+use oxkeeper_types::ensemble::{Ensemble, MemberRules};
+use oxkeeper_types::{Epoch, ServerId, Zxid};
+use std::cell::RefCell;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::{Arc, mpsc};
+use std::time::{Duration, Instant};
+use std::{io, thread};
+
+/// Backups use few server IDs, because ZooKeeper keeps metrics for each one forever. Of two backups with the same ID,
+/// one reconnects with another. Single backups have their own range, so that they never interrupt a continuous one.
+const FIRST_ID: i64 = 1_000_000;
+const IDS_PER_RANGE: usize = 8;
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
+
+pub struct Options {
+    pub follow: bool,
+    /// Between two [`super::Event::CaughtUp`].
+    pub interval: Duration,
+    /// For finding the leader.
+    pub timeout: Duration,
+    pub stop: Arc<AtomicBool>,
+}
+
+pub struct EnsembleSource {
+    pub(super) options: Options,
+    pub(super) init_limit: Duration,
+    pub(super) sync_limit: Duration,
+    dialer: Arc<QuorumDialer>,
+    configured: Ensemble,
+    /// The membership according to the leader.
+    current: RefCell<Ensemble>,
+}
+
+pub(super) struct Leader {
+    pub address: Place,
+    pub epoch: Epoch,
+    pub connection: Connection,
+}
+
+impl EnsembleSource {
+    pub fn new(config: &Config, ensemble: &EnsembleConfig, options: Options) -> Result<EnsembleSource> {
+        let tick = Duration::from_millis(config.sessions.tick_time_ms.into());
+        Ok(EnsembleSource {
+            options,
+            init_limit: tick * ensemble.init_limit_ticks,
+            sync_limit: tick * ensemble.sync_limit_ticks,
+            dialer: Arc::new(QuorumDialer::from_config(config).map_err(fatal)?),
+            configured: ensemble.members.clone(),
+            current: RefCell::new(ensemble.members.clone()),
+        })
+    }
+
+    pub(super) fn update_members(&self, text: Option<String>) {
+        if let Some(Ok(members)) = text.map(|text| Ensemble::from_text(&text, MemberRules { multi_address: true })) {
+            self.current.replace(members);
+        }
+    }
+
+    fn addresses(&self) -> BTreeMap<ServerId, BTreeSet<Place>> {
+        let mut all = BTreeMap::<_, BTreeSet<_>>::new();
+        for (members, is_local) in [(&self.configured, true), (&*self.current.borrow(), false)] {
+            for (id, member) in members.members() {
+                let places = member.addresses.iter().map(|at| Place { host: at.host.clone(), port: at.quorum_port });
+                // A server may list itself as 0.0.0.0, which means this host only in our own file.
+                all.entry(*id).or_default().extend(places.filter(|place| is_local || !place.is_wildcard()));
+            }
+        }
+        all
+    }
+
+    fn find_leader(&self, epoch: Epoch) -> Result<Leader> {
+        let members = self.addresses();
+        let range = if self.options.follow { 0 } else { IDS_PER_RANGE };
+        let offset = range + oxkeeper_server::seed::from_system() as usize % IDS_PER_RANGE;
+        let id = (FIRST_ID..).map(ServerId).filter(|id| !members.contains_key(id)).nth(offset).expect("IDs abound");
+        let (sender, results) = mpsc::channel();
+        let searching = Arc::new(());
+        // A thread per member, so that an unreachable host delays no other.
+        for places in members.into_values() {
+            let (dialer, sender, timeout) = (self.dialer.clone(), sender.clone(), self.init_limit);
+            let searching = Arc::downgrade(&searching);
+            let dial = move || {
+                for (place, attempt) in places.iter().cycle().zip(1..).take_while(|_| searching.strong_count() > 0) {
+                    let _ = sender.send((place.clone(), introduce(&dialer, place, id, timeout)));
+                    thread::sleep(Duration::from_millis(25) * u32::min(attempt, 40));
+                }
+            };
+            let spawned = thread::Builder::new().name("dial".into()).spawn(dial);
+            spawned.map_err(|error| fatal(format!("cannot start a thread: {error}")))?;
+        }
+        let (started, mut failures) = (Instant::now(), BTreeMap::new());
+        while started.elapsed() < self.options.timeout && !self.options.stop.load(Relaxed) {
+            let Ok((place, result)) = results.recv_timeout(POLL_INTERVAL) else { continue };
+            let why = match result {
+                Ok(leader) if leader.epoch >= epoch => return Ok(leader),
+                Ok(leader) => format!(
+                    "it leads epoch {}, but the archive has seen epoch {}; a rebuilt ensemble needs a new archive",
+                    leader.epoch.0, epoch.0
+                ),
+                Err(error) => error.to_string(),
+            };
+            failures.insert(place, why);
+        }
+        let failures: String = failures.iter().map(|(place, why)| format!(" [{place}: {why}]")).collect();
+        Err(unavailable(format!(
+            "no leader accepted the backup within {:?}. Check that the ensemble has a quorum, and that the configuration \
+             has a member's TLS and SASL credentials.{failures}",
+            self.options.timeout
+        )))
+    }
+}
+
+/// Claims no epoch and no membership version, and so cannot influence an election in progress.
+fn introduce(dialer: &QuorumDialer, place: &Place, id: ServerId, timeout: Duration) -> io::Result<Leader> {
+    let mut connection = Connection::new(dialer.connect(place, CONNECT_TIMEOUT)?, timeout)?;
+    let info = LearnerInfo { server: Some(id), protocol_version: LEARNER_PROTOCOL, config_version: Zxid::ZERO };
+    connection.send(Packet::ObserverInfo { accepted_epoch: Epoch(0), info })?;
+    match connection.receive()? {
+        Packet::LeaderInfo { epoch, .. } => Ok(Leader { address: place.clone(), epoch, connection }),
+        other => Err(io::Error::other(format!("expected LEADERINFO, got {}", other.name()))),
+    }
+}
+
+impl Source for EnsembleSource {
+    fn names(&self) -> BTreeSet<String> {
+        self.addresses().values().flatten().filter(|place| !place.is_wildcard()).map(Place::to_string).collect()
+    }
+
+    fn open(&self, after: Option<Zxid>, epoch: Epoch) -> Result<Box<dyn Stream + '_>> {
+        Ok(Box::new(Observer::start(self, self.find_leader(epoch)?, after)?))
+    }
+}

@@ -1,0 +1,47 @@
+//! Where a backup gets its snapshots and transactions.
+
+mod connection;
+pub mod ensemble;
+mod observer;
+pub mod standalone;
+
+use crate::error::Result;
+use crate::time::Time;
+use bytes::Bytes;
+use oxkeeper_tree::Tree;
+use oxkeeper_types::{Epoch, Zxid};
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+/// The longest that a source blocks while nothing happens.
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+pub trait Source {
+    /// ZooKeeper has no cluster ID. An archive belongs to the source with which it shares one of these names.
+    fn names(&self) -> BTreeSet<String>;
+
+    /// Requests the transactions after `after`, or a snapshot. Leaders older than `epoch` are ignored.
+    fn open(&self, after: Option<Zxid>, epoch: Epoch) -> Result<Box<dyn Stream + '_>>;
+}
+
+pub trait Stream {
+    /// The leader's epoch, which may have no transaction yet.
+    fn epoch(&self) -> Epoch;
+
+    /// If so, [`Stream::read_snapshot`] must be called first. A source may choose this although transactions were requested.
+    fn starts_with_snapshot(&self) -> bool;
+
+    /// The tree may be fuzzy until the first [`Event::CaughtUp`].
+    fn read_snapshot(&mut self) -> Result<Tree>;
+
+    fn next(&mut self) -> Result<Event>;
+}
+
+pub enum Event {
+    /// May repeat what the snapshot holds.
+    Txn(Bytes),
+    /// The stream has delivered every write that was acknowledged before this time. Until the first of these events,
+    /// its content may be uncommitted: a new leader sends its history before a quorum has accepted it.
+    CaughtUp(Time),
+    Idle,
+}

@@ -1,0 +1,126 @@
+//! The observer's side of Zab. An observer counts towards no quorum, so writes never wait for a backup.
+
+use super::ensemble::{EnsembleSource, Leader};
+use super::{Event, Stream};
+use crate::error::{Error, Result, unavailable};
+use crate::time::Time;
+use bytes::Bytes;
+use oxkeeper_proto::quorum::{AckEpoch, Forwarded, Packet};
+use oxkeeper_proto::txn::proposed_members;
+use oxkeeper_tree::Tree;
+use oxkeeper_types::{Epoch, OpCode, SessionId, Xid, Zxid};
+use std::io;
+use std::time::Instant;
+
+pub struct Observer<'a> {
+    source: &'a EnsembleSource,
+    leader: Leader,
+    snapshot: Option<Zxid>,
+    /// While catching up, each transaction arrives as a PROPOSAL directly followed by its COMMIT.
+    proposal: Option<(Zxid, Bytes)>,
+    phase: Phase,
+}
+
+#[derive(Clone, Copy, PartialEq)]
+enum Phase {
+    AwaitingNewLeader,
+    AwaitingUpToDate,
+    /// The leader responds to a `sync` after all earlier commits, which measures the lag even without writes.
+    AwaitingSync(Instant, Time),
+    Synced(Instant),
+}
+
+impl<'a> Observer<'a> {
+    pub fn start(source: &'a EnsembleSource, leader: Leader, after: Option<Zxid>) -> Result<Observer<'a>> {
+        let mut observer = Observer { source, leader, snapshot: None, proposal: None, phase: Phase::AwaitingNewLeader };
+        let ack = AckEpoch { current_epoch: None, last_zxid: after.unwrap_or(Zxid::NONE), kept: None };
+        let connection = &mut observer.leader.connection;
+        let first = connection.send(Packet::AckEpoch(ack)).and_then(|()| connection.receive());
+        match first.map_err(|error| observer.lost(error))? {
+            Packet::Snap { zxid } if zxid >= Zxid::ZERO => observer.snapshot = Some(zxid),
+            Packet::Diff { .. } if after.is_some() => {}
+            Packet::Trunc { zxid } => {
+                return Err(Error::Inconsistent(format!("the leader lacks the archive's transactions after {zxid}")));
+            }
+            other => return Err(observer.lost(unexpected(&other))),
+        }
+        Ok(observer)
+    }
+
+    fn lost(&self, error: io::Error) -> Error {
+        unavailable(format!("lost the leader at {}: {error}", self.leader.address))
+    }
+
+    fn request_sync(&mut self) -> io::Result<()> {
+        self.phase = Phase::AwaitingSync(Instant::now(), Time::now());
+        let root = Bytes::from_static(b"\0\0\0\x01/");
+        let request = Forwarded { session: SessionId::NONE, xid: Xid(0), op: OpCode::Sync.number(), body: root };
+        self.leader.connection.send(Packet::Request { request, auth: [].into() })
+    }
+
+    fn poll(&mut self) -> io::Result<Event> {
+        match self.phase {
+            Phase::Synced(at) if at.elapsed() >= self.source.options.interval => self.request_sync()?,
+            // ZooKeeper queues without limit for a slow observer.
+            Phase::AwaitingSync(sent, _) if sent.elapsed() > self.source.init_limit => {
+                return Err(io::Error::other("the backup fell behind by more than initLimit"));
+            }
+            _ => {}
+        }
+        let connection = &mut self.leader.connection;
+        let Some(packet) = connection.poll()? else { return Ok(Event::Idle) };
+        match (packet, self.phase) {
+            (Packet::Proposal { zxid, txn }, _) if self.proposal.is_none() => self.proposal = Some((zxid, txn)),
+            (Packet::Commit { zxid }, _) => {
+                let proposal = self.proposal.take().filter(|(proposed, _)| *proposed == zxid);
+                return proposal.map(|(_, txn)| Event::Txn(txn)).ok_or_else(|| unexpected(&Packet::Commit { zxid }));
+            }
+            (Packet::Inform { txn, .. } | Packet::InformAndActivate { txn, .. }, _) => {
+                self.source.update_members(proposed_members(&txn));
+                return Ok(Event::Txn(txn));
+            }
+            (Packet::NewLeader { epoch, config }, Phase::AwaitingNewLeader) => {
+                self.source.update_members(config);
+                self.phase = Phase::AwaitingUpToDate;
+                connection.send(Packet::Ack { zxid: Zxid::new(epoch, 0) })?;
+            }
+            (Packet::UpToDate { .. }, Phase::AwaitingUpToDate) => {
+                connection.timeout = self.source.sync_limit;
+                self.request_sync()?;
+            }
+            (Packet::Sync { .. }, Phase::AwaitingSync(sent, time)) => {
+                self.phase = Phase::Synced(sent);
+                return Ok(Event::CaughtUp(time));
+            }
+            // The leader accepts nothing before the ACK of NEWLEADER.
+            (Packet::Ping { .. }, Phase::AwaitingNewLeader) => {}
+            (Packet::Ping { zxid, .. }, _) => connection.send(Packet::Ping { zxid, touched: Some(Vec::new()) })?,
+            (other, _) => return Err(unexpected(&other)),
+        }
+        Ok(Event::Idle)
+    }
+}
+
+fn unexpected(packet: &Packet) -> io::Error {
+    io::Error::other(format!("unexpected {} packet", packet.name()))
+}
+
+impl Stream for Observer<'_> {
+    fn epoch(&self) -> Epoch {
+        self.leader.epoch
+    }
+
+    fn starts_with_snapshot(&self) -> bool {
+        self.snapshot.is_some()
+    }
+
+    fn read_snapshot(&mut self) -> Result<Tree> {
+        let mut tree = self.leader.connection.receive_snapshot().map_err(|error| self.lost(error))?;
+        tree.set_last_processed(self.snapshot.expect("the stream starts with a snapshot"));
+        Ok(tree)
+    }
+
+    fn next(&mut self) -> Result<Event> {
+        self.poll().map_err(|error| self.lost(error))
+    }
+}

@@ -1,0 +1,210 @@
+//! Tails the files of a standalone server, which has no quorum port.
+//!
+//! The AdminServer's `snapshot` command would not do: ZooKeeper's snapshot is inconsistent without the log after it.
+
+use super::{Event, POLL_INTERVAL, Source, Stream};
+use crate::archive::replay::tree_options;
+use crate::console::Progress;
+use crate::error::{Error, Result, fatal, unavailable};
+use crate::time::Time;
+use oxkeeper_config::Config;
+use oxkeeper_storage::log::format::{self, BODY_BYTES_MIN, HEADER_BYTES, RECORD_END, RECORD_HEAD_BYTES};
+use oxkeeper_storage::names::{LogFile, list_logs, list_snapshots};
+use oxkeeper_storage::{Dirs, RealDisk, snapshot};
+use oxkeeper_tree::Tree;
+use oxkeeper_types::{Epoch, Zxid};
+use std::collections::BTreeSet;
+use std::fs::File;
+use std::io::{self, ErrorKind};
+use std::os::unix::fs::{FileExt, MetadataExt};
+use std::time::{Duration, Instant};
+
+/// How long an invalid record is taken for a write in progress.
+const WRITE_TIMEOUT: Duration = Duration::from_secs(5);
+
+pub struct StandaloneSource {
+    dirs: Dirs,
+    name: String,
+    interval: Duration,
+}
+
+impl StandaloneSource {
+    pub fn new(config: &Config, interval: Duration) -> Result<StandaloneSource> {
+        let dirs = Dirs::new(&config.storage.data_dir, Some(&config.storage.data_log_dir));
+        let path = dirs.snapshots.read_dir().and_then(|_| dirs.snapshots.canonicalize()).map_err(|error| {
+            let advice = "Back up a standalone server on its own host, as its user";
+            fatal(format!("cannot read {}: {error}. {advice}", dirs.snapshots.display()))
+        })?;
+        Ok(StandaloneSource { dirs, name: path.display().to_string(), interval })
+    }
+
+    fn logs(&self) -> Result<Vec<LogFile>> {
+        list_logs(&RealDisk, &self.dirs.logs).map_err(unavailable)
+    }
+
+    /// The log in which the transaction after `zxid` would be.
+    fn log_after(&self, zxid: Zxid) -> Result<Option<Log>> {
+        self.logs()?.into_iter().rfind(|log| log.first.0 - 1 <= zxid.0).map(Log::open).transpose()
+    }
+}
+
+impl Source for StandaloneSource {
+    fn names(&self) -> BTreeSet<String> {
+        [self.name.clone()].into()
+    }
+
+    fn open(&self, after: Option<Zxid>, _: Epoch) -> Result<Box<dyn Stream + '_>> {
+        let log = after.map(|after| self.log_after(after)).transpose()?.flatten();
+        let last = after.unwrap_or_default();
+        Ok(Box::new(Tail { source: self, log, last, exact_at: last, round: None, caught_up: None }))
+    }
+}
+
+struct Tail<'a> {
+    source: &'a StandaloneSource,
+    log: Option<Log>,
+    last: Zxid,
+    /// The last transaction that may have changed the loaded snapshot while it was written.
+    exact_at: Zxid,
+    round: Option<Round>,
+    caught_up: Option<Instant>,
+}
+
+/// One pass to the end of the logs, and what existed when it began.
+struct Round {
+    began: Time,
+    newest_snapshot: Zxid,
+    later_logs: std::vec::IntoIter<LogFile>,
+    /// A record from after `began` was read. A busy log may never be seen to end.
+    is_complete: bool,
+}
+
+impl Tail<'_> {
+    fn begin_round(&self) -> Result<Round> {
+        let began = Time::now();
+        let snapshots = list_snapshots(&RealDisk, &self.source.dirs.snapshots).map_err(unavailable)?;
+        let mut logs = self.source.logs()?;
+        logs.retain(|later| self.log.as_ref().is_none_or(|log| later.first > log.name.first));
+        if logs.is_empty() && self.log.as_ref().is_some_and(Log::was_replaced) {
+            return Err(unavailable(format!("the files in {} were replaced", self.source.name)));
+        }
+        let newest_snapshot = snapshots.first().map_or(Zxid::ZERO, |file| file.zxid);
+        Ok(Round { began, newest_snapshot, later_logs: logs.into_iter(), is_complete: false })
+    }
+}
+
+impl Stream for Tail<'_> {
+    fn epoch(&self) -> Epoch {
+        self.last.epoch()
+    }
+
+    fn starts_with_snapshot(&self) -> bool {
+        self.log.is_none()
+    }
+
+    fn read_snapshot(&mut self) -> Result<Tree> {
+        let mut failure = unavailable(format!("{} holds no snapshot; start the server first", self.source.name));
+        // ZooKeeper may still be writing the newest one.
+        for file in list_snapshots(&RealDisk, &self.source.dirs.snapshots).map_err(unavailable)? {
+            (self.log, self.last) = (self.source.log_after(file.zxid)?, file.zxid);
+            let disk = Progress::new("Loading the server's snapshot", Some(file.length)).disk();
+            match snapshot::load(&*disk, &file, tree_options()) {
+                Ok(loaded) => {
+                    self.exact_at = loaded.trailers.digest.map_or(file.zxid, |digest| digest.zxid);
+                    return Ok(loaded.tree);
+                }
+                Err(error) => failure = unavailable(error),
+            }
+        }
+        Err(failure)
+    }
+
+    fn next(&mut self) -> Result<Event> {
+        let Some(round) = &mut self.round else {
+            match self.caught_up.and_then(|at| self.source.interval.checked_sub(at.elapsed())) {
+                Some(wait) => std::thread::sleep(wait.min(POLL_INTERVAL)),
+                None => self.round = Some(self.begin_round()?),
+            }
+            return Ok(Event::Idle);
+        };
+        if !round.is_complete {
+            if let Some(txn) = self.log.as_mut().map(Log::next).transpose()?.flatten() {
+                self.last = self.last.max(format::body_zxid(&txn));
+                let time = Time(i64::from_be_bytes(txn[20..28].try_into().expect("8 bytes")));
+                round.is_complete = round.began < time && time <= Time::now();
+                return Ok(Event::Txn(txn.into()));
+            }
+            if let Some(later) = round.later_logs.next() {
+                self.log = Some(Log::open(later)?);
+                return Ok(Event::Idle);
+            }
+        }
+        let (snapshot, began) = (round.newest_snapshot.max(self.exact_at), round.began);
+        if snapshot > self.last {
+            return Err(Error::Inconsistent(format!("the logs end at {}, before snapshot {snapshot}", self.last)));
+        }
+        // Otherwise a power failure could leave the archive ahead of the server. Read-only mounts may refuse, and need no sync.
+        let _ = self.log.as_ref().map(|log| log.file.sync_data());
+        (self.round, self.caught_up) = (None, Some(Instant::now()));
+        Ok(Event::CaughtUp(began))
+    }
+}
+
+struct Log {
+    name: LogFile,
+    file: File,
+    offset: u64,
+}
+
+impl Log {
+    fn open(name: LogFile) -> Result<Log> {
+        match File::open(&name.path) {
+            Ok(file) => Ok(Log { name, file, offset: HEADER_BYTES as u64 }),
+            Err(error) => Err(unavailable(format!("cannot open {}: {error}", name.path.display()))),
+        }
+    }
+
+    fn was_replaced(&self) -> bool {
+        self.name.path.metadata().ok().map(|meta| meta.ino()) != self.file.metadata().ok().map(|meta| meta.ino())
+    }
+
+    /// `None` at the current end. Corruption must not pass for the end, or the backup would silently stop there.
+    fn next(&mut self) -> Result<Option<Vec<u8>>> {
+        let started = Instant::now();
+        loop {
+            match self.read_record() {
+                Ok(txn) => return Ok(txn),
+                Err(_) if started.elapsed() < WRITE_TIMEOUT => std::thread::sleep(Duration::from_millis(5)),
+                Err(error) => {
+                    let (path, offset) = (self.name.path.display(), self.offset);
+                    let text = format!("{path}, byte {offset}: {error}; run `oxkeeper verify` on the server");
+                    return Err(Error::Inconsistent(text));
+                }
+            }
+        }
+    }
+
+    fn read_record(&mut self) -> io::Result<Option<Vec<u8>>> {
+        let mut head = [0; RECORD_HEAD_BYTES];
+        match self.file.read_exact_at(&mut head, self.offset) {
+            Err(error) if error.kind() == ErrorKind::UnexpectedEof => return Ok(None),
+            Ok(()) if head == [0; RECORD_HEAD_BYTES] => return Ok(None),
+            read => read?,
+        }
+        let length = u32::from_be_bytes(head[8..].try_into().expect("4 bytes")) as usize;
+        let end = self.offset + format::record_bytes(length) as u64;
+        if end > self.name.length {
+            self.name.length = self.file.metadata()?.len();
+        }
+        if length < BODY_BYTES_MIN || end > self.name.length {
+            return Err(io::Error::other("invalid record length"));
+        }
+        let mut txn = vec![0; length + 1];
+        self.file.read_exact_at(&mut txn, self.offset + RECORD_HEAD_BYTES as u64)?;
+        if txn.pop() != Some(RECORD_END) || head[..8] != u64::from(format::adler32(&txn)).to_be_bytes() {
+            return Err(io::Error::other("invalid record checksum"));
+        }
+        self.offset = end;
+        Ok(Some(txn))
+    }
+}

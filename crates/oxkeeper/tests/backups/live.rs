@@ -1,0 +1,145 @@
+//! Backups of running servers.
+
+use super::*;
+use oxkeeper_client::CreateMode::{Ephemeral, Persistent};
+use oxkeeper_client::blocking::Client;
+use std::os::unix::fs::PermissionsExt;
+use std::sync::mpsc::{RecvTimeoutError, channel};
+use std::time::Duration;
+
+#[test]
+fn a_backup_follows_a_new_leader_and_restores_a_new_ensemble_to_a_time() {
+    let mut old = Trio::start("backup-old");
+    let (leader, followers) = old.wait_for_leader(3);
+    let archive = old.dir().join("archive");
+    // As on a host that is no member.
+    let config = old.dir().join("remote.cfg");
+    fs::write(&config, fs::read_to_string(old.config(1)).unwrap().replace("/data1", "/absent")).unwrap();
+    let client = old.client(followers[0]);
+    client.create("/app", "first", Persistent).unwrap();
+    let follower = Follower::start(&config, &archive, "");
+    follower.wait_for(client.last_zxid().0);
+    assert_refused(run("backup", &[&config, &archive]), "another backup is writing");
+    assert_eq!(archive.metadata().unwrap().permissions().mode() & 0o777, 0o700);
+
+    old.kill(leader);
+    eventually("writes resume", || client.set("/app", "second", -1).is_ok());
+    client.create("/app/lock", "", Ephemeral).unwrap();
+    let good = client.set("/app", "good", -1).unwrap();
+    std::thread::sleep(Duration::from_millis(5));
+    let bad = client.set("/app", "bad", -1).unwrap();
+    follower.wait_for(bad.mzxid.0);
+    follower.stop();
+    assert_eq!(json(run("backup --json --verify", &[&archive]))["segments"].as_array().unwrap().len(), 1);
+    assert_eq!(export(&archive, "--subtree /app")[0]["text"], "bad");
+
+    let mut new = Trio::new("backup-new", |_, text, _| text);
+    let time = jiff::Timestamp::from_millisecond(good.mtime).unwrap();
+    for id in 1..=3 {
+        let printed = run(&format!("restore --at {time}"), &[&archive, &new.config(id)]).ok();
+        assert!(printed.contains("removed 1 session(s) and 1 ephemeral"), "{printed}");
+        new.start_again(id);
+    }
+    new.wait_for_leader(3);
+    for id in 1..=3 {
+        let (data, stat) = new.client(id).get("/app", false).unwrap();
+        assert_eq!((data.unwrap(), stat.mzxid, stat.num_children), (b"good".to_vec(), good.mzxid, 0));
+    }
+    assert!(new.client(1).set("/app", "", -1).unwrap().mzxid.epoch().0 > bad.mzxid.epoch().0 + 100);
+    assert_refused(run("backup", &[&new.config(1), &archive]), "belongs to another ensemble");
+}
+
+/// Kills backups at random moments while a client counts, and restores whatever each one last reported.
+fn kill_at_random(config: &Path, client: Client) {
+    let rounds = if std::env::var("TEST_FULL").as_deref() == Ok("yes") { 150 } else { 12 };
+    let archive = config.with_file_name("archive");
+    client.create("/ballast", vec![7; 50_000], Persistent).unwrap();
+    client.create("/counter", "0", Persistent).unwrap();
+    let (running, ended) = channel::<()>();
+    let counting = std::thread::spawn(move || {
+        let mut zxids = Vec::new();
+        while ended.recv_timeout(Duration::from_millis(3)) == Err(RecvTimeoutError::Timeout) {
+            zxids.push(client.set("/counter", (zxids.len() + 1).to_string(), -1).unwrap().mzxid.0);
+        }
+        zxids
+    });
+    let (mut random, mut safe, mut restored) = (Random(33), None, Vec::new());
+    for round in 0..rounds {
+        let keep = if round % 4 == 3 { "--keep 100ms" } else { "" };
+        let mut follower = Follower::start(config, &archive, &format!("--snapshot-every 50ms {keep}"));
+        if round % 2 == 1 {
+            follower.wait_for(0);
+        }
+        std::thread::sleep(Duration::from_micros(random.next() % 150_000));
+        assert_eq!(follower.child.try_wait().unwrap(), None, "round {round}");
+        follower.child.kill().unwrap();
+        follower.child.wait().unwrap();
+        safe = follower.safe().or(safe);
+        let Some(reported) = safe else { continue };
+        let status = json(run("backup --json --verify", &[&archive]));
+        let oldest = i64::from_str_radix(&status["segments"][0]["first_zxid"].as_str().unwrap()[2..], 16).unwrap();
+        // Only retention may drop a reported point, in favour of a later one.
+        let zxid = *safe.insert(if keep.is_empty() { reported } else { reported.max(oldest) });
+        restored.push((zxid, export(&archive, &format!("--subtree /counter --at {zxid:#x}"))));
+    }
+    drop(running);
+    let zxids = counting.join().unwrap();
+    assert!(restored.len() >= rounds - 1);
+    for (zxid, nodes) in restored {
+        assert_eq!(nodes[0]["text"], zxids.partition_point(|written| *written <= zxid).to_string(), "{zxid:#x}");
+    }
+}
+
+#[test]
+fn a_killed_backup_of_an_ensemble_restores_what_it_reported() {
+    let trio = Trio::start("backup-kills");
+    let (leader, _) = trio.wait_for_leader(3);
+    kill_at_random(&trio.config(1), trio.client(leader));
+}
+
+#[test]
+fn a_killed_backup_of_a_standalone_server_restores_what_it_reported() {
+    let scratch = Scratch::new("backup-kills");
+    let config = scratch.config("snapCount=100");
+    let server = Single::start(&config);
+    kill_at_random(&config, server.client());
+}
+
+#[test]
+fn a_rebuilt_server_cannot_add_to_the_old_archive() {
+    let scratch = Scratch::new("backup-rebuilt");
+    let (config, archive) = (scratch.config(""), scratch.0.join("archive"));
+    let fill = |text: &str| {
+        let server = Single::start(&config);
+        server.client().create("/app", text, Persistent).unwrap();
+        server.stop();
+    };
+    fill("old");
+    run("backup", &[&config, &archive]).ok();
+    run("backup", &[&config, &archive]).ok();
+    fs::remove_dir_all(scratch.0.join("data")).unwrap();
+    fill("new");
+    for command in ["backup", "backup --follow"] {
+        assert_refused(run(command, &[&config, &archive]), "belongs to another ensemble");
+    }
+    assert_eq!(export(&archive, "--subtree /app")[0]["text"], "old");
+}
+
+#[test]
+fn a_full_disk_ends_the_backup_and_keeps_the_archive_intact() {
+    let scratch = Scratch::new("backup-full");
+    let (config, archive) = (scratch.config(""), scratch.0.join("archive"));
+    let server = Single::start(&config);
+    let client = server.client();
+    run("backup", &[&config, &archive]).ok();
+    client.create("/large", vec![b'x'; 100_000], Persistent).unwrap();
+    for options in ["--json", "--follow"] {
+        let script = "trap '' XFSZ; ulimit -f 20; exec \"$@\"";
+        let words = ["-c", script, "sh", env!("CARGO_BIN_EXE_oxkeeper"), "backup", options];
+        let output = Command::new("sh").args(words).args([&config, &archive]).output().unwrap();
+        assert!(output.status.code() == Some(1) && output.stdout.is_empty(), "{output:?}");
+        assert_eq!(export(&archive, "--subtree /").len(), 1);
+    }
+    Follower::start(&config, &archive, "").wait_for(client.last_zxid().0);
+    assert_eq!(export(&archive, "--subtree /").len(), 2);
+}

@@ -1,0 +1,51 @@
+# shellcheck shell=bash disable=SC2154
+cli() { oxkeeper cli -server "127.0.0.1:$(port 2181)" --quiet "$@"; }
+has_only_the_backup() { [ "$(cli ls /)" = '[saved, zookeeper]' ] || fail "zk$host serves $(cli ls /)"; }
+
+for id in 1 2 3; do
+  on $id
+  echo $id >"$root/var/lib/oxkeeper/myid"
+  localize >"$root/etc/oxkeeper/zoo.cfg" <<EOF
+tickTime=2000
+initLimit=10
+syncLimit=5
+dataDir=/var/lib/oxkeeper
+clientPort=2181
+clientPortAddress=127.0.0.1
+server.1=zk1:2888:3888
+server.2=zk2:2888:3888
+server.3=zk3:2888:3888
+EOF
+  systemctl start oxkeeper
+done
+for id in 1 2 3; do eventually serving $id; done
+
+on 1
+cli create /saved
+logged() { [[ $(oxkeeper txnlog "$root/var/lib/oxkeeper/version-2/log.100000001") == *closeSession* ]]; }
+eventually logged
+section "Copy the files"
+section "Verify"
+printed '^fine$'
+section "File tools"
+printed '/saved'
+
+write_and_stop_all() {
+  for id in 1 2 3; do on $id; cli create /later$id; done
+  for id in 1 2 3; do on $id; section "Restore a copy" 1; done
+}
+
+write_and_stop_all
+for id in 1 2 3; do on $id; section "Restore a copy" 2; done
+for id in 1 2 3; do on $id; eventually serving; has_only_the_backup; done
+
+# Again, but zk3 stays down.
+write_and_stop_all
+for id in 1 2; do
+  on $id
+  section "Restore a copy" 2
+  ZXID=$(grep -Eo 'accept-data-loss-after 0x[0-9a-f]+' "$root/journal.out" | tail -n 1 | cut -d ' ' -f 2)
+  export ZXID
+  section "Accept data loss"
+done
+for id in 1 2; do on $id; eventually serving; has_only_the_backup; done
