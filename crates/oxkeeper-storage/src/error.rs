@@ -123,7 +123,7 @@ const RESTORE_ADVICE: &str = "Restore a backup or, if the rest of the ensemble i
     version-2 directories away so that it resyncs";
 /// What to do about a damaged log.
 pub const LOG_ADVICE: &str = "If the rest of the ensemble is healthy, move this server's version-2 directories away so \
-    that it resyncs. Otherwise run `oxkeeper verify` to see what can be recovered (docs/guide/backup.md)";
+    that it resyncs. Otherwise run `oxkeeper verify` to see what can be recovered (docs/guide/recovery.md)";
 /// What to do about a damaged snapshot.
 pub const SNAPSHOT_ADVICE: &str = "The server falls back to an older snapshot and the logs after it, if they exist. \
     Remove the file once the server is up";

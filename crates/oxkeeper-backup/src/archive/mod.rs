@@ -60,17 +60,19 @@ impl Archive {
         self.manifest.segments.last()
     }
 
-    /// Adds or updates the newest segment, and deletes those that ended more than `keep` before it.
+    /// Adds or updates the newest segment, and deletes those that were superseded more than `keep` ago.
     pub fn publish(&mut self, segment: Segment, keep: Option<Duration>) -> Result {
         self.manifest.highest_epoch = self.manifest.highest_epoch.max(segment.last_zxid.epoch().0);
         let segments = &mut self.manifest.segments;
         segments.pop_if(|newest| newest.first_zxid == segment.first_zxid);
-        let before = segments.len();
-        segments.retain(|old| keep.is_none_or(|keep| segment.until.since(old.until) <= keep));
-        let some_expired = segments.len() < before;
+        let now = segment.until;
         segments.push(segment);
+        // A segment expires with the start of its successor, so the last state before a gap survives.
+        let expired =
+            segments[1..].iter().take_while(|next| keep.is_some_and(|keep| now.since(next.from) > keep)).count();
+        segments.drain(..expired);
         self.manifest.write(&self.dir)?;
-        if some_expired { self.remove_unlisted() } else { Ok(()) }
+        if expired > 0 { self.remove_unlisted() } else { Ok(()) }
     }
 
     fn remove_unlisted(&self) -> Result {

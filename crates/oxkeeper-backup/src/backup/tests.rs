@@ -156,3 +156,9 @@ fn retention_keeps_every_point_of_its_window() {
     let files = Vec::from_iter(list(&recorded.dir).unwrap()).join(" ");
     assert_eq!(files, ".oxkeeper.lock log.4 log.6 manifest.json snapshot.3 snapshot.5 snapshot.7");
 }
+
+#[test]
+fn retention_keeps_the_last_backup_before_a_long_outage() {
+    let recorded = record_with(&["a@1 .", "abcdefg@7 ."], Some(Duration::from_secs(3)), Duration::from_secs(2));
+    assert_eq!(recorded.ranges(), [(1, 1), (7, 7)]);
+}

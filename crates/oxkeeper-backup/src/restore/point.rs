@@ -57,7 +57,10 @@ pub fn load(archive: &Archive, point: Option<Point>) -> Result<Tree> {
         let nearest = Vec::from_iter(before.into_iter().chain(after)).join(" and ");
         return Err(fatal(format!("{point} is outside the archive. Nearest for --at: {nearest}")));
     };
-    let replay = |segment| replay::load(&archive.dir, segment, |txn| point.compare(txn.zxid, Time(txn.time)).is_ge());
+    // A leader with a fast clock stamps transactions with times after the segment's end.
+    let replay = |segment: &Segment| {
+        replay::load(&archive.dir, segment, |txn| point.compare(txn.zxid, Time(txn.time).min(segment.until)).is_ge())
+    };
     // The boundary between two segments survives damage to either.
     let tree = replay(segment).or_else(|error| covering.next().map_or(Err(error), replay))?;
     match (point, tree.last_processed()) {

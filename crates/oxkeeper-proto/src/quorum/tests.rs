@@ -136,9 +136,9 @@ fn a_cut_packet_waits_for_the_rest() {
 #[test]
 fn short_data_inside_a_whole_packet_is_a_fault() {
     let mut bytes = Vec::new();
-    write_packet(&mut Writer::new(&mut bytes), LEADERINFO, Zxid(0), Some(&[0, 1]), None);
+    write_packet(&mut Writer::new(&mut bytes), LEADERINFO, Zxid(0), Some(&[0, 1]));
     assert!(read(&bytes.into(), 1 << 20).is_err());
     let mut bytes = Vec::new();
-    write_packet(&mut Writer::new(&mut bytes), 77, Zxid(0), None, None);
+    write_packet(&mut Writer::new(&mut bytes), 77, Zxid(0), None);
     assert!(read(&bytes.into(), 1 << 20).is_err());
 }

@@ -30,12 +30,17 @@ pub(super) fn authorise(app: &App, caller: &Caller, headers: &HeaderMap) -> Resu
     }
 }
 
-/// The header is `digest USER:PASSWORD`, `ip` or `x509`.
+/// The header is `digest USER:PASSWORD`, `sasl USER:PASSWORD`, `ip` or `x509`.
 fn identities(app: &App, caller: &Caller, headers: &HeaderMap, header: &[u8]) -> Option<Vec<Id>> {
     let options = &app.backend.reporter.serving.options.auth;
     let mut words = str::from_utf8(header).ok()?.split(' ');
     let (scheme, credentials, None) = (words.next()?, words.next(), words.next()) else { return None };
     let mut ids = Vec::new();
+    if scheme == "sasl" {
+        let (user, password) = credentials?.split_once(':')?;
+        auth::add_sasl_ids(options, &app.backend.reporter.port.verify_sasl_password(user, password)?, &mut ids);
+        return auth::meets_enforcement(options, &ids).then_some(ids);
+    }
     if scheme == "x509" {
         auth::add_x509_ids(options, caller.subject.as_ref()?, &mut ids);
     }

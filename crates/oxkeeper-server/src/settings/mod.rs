@@ -55,6 +55,9 @@ impl Settings {
             let text = "quorum.auth.enableSasl=true: this program must call Settings::with_extensions to support SASL";
             return Err(io::Error::new(io::ErrorKind::Unsupported, text));
         }
+        if config.security.jaas_file.is_some() {
+            tracing::warn!("no client can log in with SASL: this program must call Settings::with_extensions");
+        }
         Settings::load(config, seed)
     }
 
