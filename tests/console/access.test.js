@@ -162,6 +162,16 @@ test("a JAAS user logs in with a sasl identity", async () => {
   await expectStatus(401, "GET ensemble", { to: strict });
   await expectStatus(403, "POST login", { to: strict, body: credentials("app") });
   await expectStatus(200, "GET ensemble", await as("ann", strict));
+  const snapshot = (authorization) => call("GET /commands/snapshot", { to: strict, headers: { authorization } });
+  assert.equal((await snapshot("sasl ann:wrong")).status, 401);
+  assert.equal((await snapshot("digest ann:ann-password")).status, 401);
+  assert.equal((await snapshot("sasl ann:ann-password")).status, 200);
+});
+
+test("an open ACL of / admits no user", async () => {
+  const [to] = await start({ "admin.console.requireLogin": true });
+  await (await openClient(to)).setAcl("/", [anyone(31), only("stranger")]);
+  await expectStatus(401, "POST login", { to, body: credentials("stranger") });
 });
 
 test("without configured users, any digest identity works on loopback only", async () => {

@@ -13,7 +13,7 @@ use std::path::Path;
 
 /// Independent of the server's settings: digests are always computed, and node owners are kept uninterpreted.
 pub fn tree_options() -> TreeOptions {
-    TreeOptions { hash_seed: oxkeeper_server::seed::from_system(), ..TreeOptions::default() }
+    TreeOptions { hash_seed: oxkeeper_server::util::random::from_system(), ..TreeOptions::default() }
 }
 
 /// Verifies the segment's checksums, and replays it up to the first transaction that is not `wanted`.

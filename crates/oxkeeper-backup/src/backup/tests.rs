@@ -80,7 +80,7 @@ fn record(connections: &[&'static str]) -> Recorded {
 }
 
 fn record_with(connections: &[&'static str], keep: Option<Duration>, snapshot_every: Duration) -> Recorded {
-    let dir = std::env::temp_dir().join(format!("oxkeeper-recorder-{}", oxkeeper_server::seed::from_system()));
+    let dir = std::env::temp_dir().join(format!("oxkeeper-recorder-{}", oxkeeper_server::util::random::from_system()));
     let (timeout, stop) = (Duration::MAX, Default::default());
     let options = Options { follow: true, keep, snapshot_every, timeout, check_digests: true, json: false, stop };
     let script = Script(RefCell::new(connections.iter().copied().collect()));

@@ -82,7 +82,7 @@ impl EnsembleSource {
     fn find_leader(&self, epoch: Epoch) -> Result<Leader> {
         let members = self.addresses();
         let range = if self.options.follow { 0 } else { IDS_PER_RANGE };
-        let offset = range + oxkeeper_server::seed::from_system() as usize % IDS_PER_RANGE;
+        let offset = range + oxkeeper_server::util::random::from_system() as usize % IDS_PER_RANGE;
         let id = (FIRST_ID..).map(ServerId).filter(|id| !members.contains_key(id)).nth(offset).expect("IDs abound");
         let (sender, results) = mpsc::channel();
         let searching = Arc::new(());

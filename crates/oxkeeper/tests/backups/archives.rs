@@ -46,6 +46,14 @@ fn the_stored_archive_restores_whole() {
 }
 
 #[test]
+fn restored_data_is_private() {
+    use std::os::unix::fs::MetadataExt;
+    let scratch = Scratch::new("archive-private");
+    run("restore", &[&golden("archive"), &scratch.0]).ok();
+    assert_eq!(scratch.0.join("version-2").metadata().unwrap().mode() & 0o777, 0o700);
+}
+
+#[test]
 fn a_corrupt_or_incomplete_file_is_refused() {
     for (name, bytes) in files(&golden("archive")) {
         let at = if name == "snapshot.100000003" { "--at 0x100000003" } else { "" };

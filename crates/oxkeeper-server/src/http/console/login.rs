@@ -14,7 +14,7 @@ use axum::http::{StatusCode, header};
 use base64::prelude::{BASE64_STANDARD, Engine};
 use oxkeeper_machine::sync::Mutex;
 use oxkeeper_replica::auth;
-use oxkeeper_types::Id;
+use oxkeeper_types::{Acl, Id, Perms};
 use serde_json::{Value, json};
 use std::collections::HashMap;
 use std::net::IpAddr;
@@ -144,6 +144,9 @@ async fn verify(console: &Console, user: &str, password: &str, address: IpAddr) 
     let root_acl =
         console.on_worker(move |_| server.handover.read().tree.node("/").map(|root| root.acl().clone())).await;
     let options = &console.server().options.auth;
+    // Any client can add itself to an ACL that grants ADMIN to all.
+    let is_open = |entry: &Acl| entry.id == Id::anyone() && entry.perms.grants_any(Perms::ADMIN);
+    let root_acl = root_acl.filter(|acl| !acl.iter().any(is_open));
     let is_named = |id: &Id| {
         options.super_digest.as_ref() == Some(&id.id)
             || console.options.users.contains(&id.id)
