@@ -115,7 +115,7 @@ impl Replica {
     pub fn step(&mut self, state: &State, now: Now, input: Input, out: &mut Outputs) {
         if !self.transfer.is_active() {
             self.dispatch(state, now, input, out);
-        } else if let Some(input) = self.transfer.admit(now, input) {
+        } else if let Some(input) = self.admit_during_transfer(now, input) {
             self.dispatch(state, now, input, out);
         }
     }
@@ -198,7 +198,7 @@ impl Replica {
         own.into_iter()
             .chain(peers)
             .chain(self.transfer.next_deadline())
-            .chain(self.local.tracker.next_deadline())
+            .chain(self.local.tracker.next_deadline().filter(|_| !self.transfer.is_paused()))
             .min()
             .expect("a server keeps sessions or has peers")
     }
@@ -237,7 +237,10 @@ impl Replica {
     fn on_tick(&mut self, state: &State, now: Now, out: &mut Outputs) {
         self.tick_peers(state, now, out);
         self.tick_transfer(state, now, out);
-        self.expire_local_sessions(now, out);
+        // A held handshake may be about to resume a session.
+        if !self.transfer.is_paused() {
+            self.expire_local_sessions(now, out);
+        }
         if !self.keeps_sessions() || self.transfer.is_paused() {
             return;
         }

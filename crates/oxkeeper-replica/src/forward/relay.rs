@@ -12,7 +12,7 @@ use oxkeeper_proto::quorum::{Packet, Revalidate};
 use oxkeeper_proto::txn::{Txn, TxnEntry};
 use oxkeeper_types::{ErrorCode, Millis, OpCode, SessionId, Xid};
 use oxkeeper_zab::LinkId;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 /// The body of the delete that replaces a write of a moved session, because the sender waits for a transaction. Its path is
 /// invalid, so it fails on any leader. An Oxkeeper leader recognises it and reports `SessionMoved`.
@@ -31,6 +31,8 @@ pub(crate) struct Relay {
     revalidations: VecDeque<Sender>,
     /// Where each session was last created or revalidated.
     owners: BTreeMap<SessionId, Sender>,
+    /// Sessions known only from a pending revalidation. They may be local sessions, which cannot move.
+    unconfirmed: BTreeSet<SessionId>,
     /// Observers' writes that were replaced and have no transaction yet.
     replaced: VecDeque<(SessionId, Xid, LinkId)>,
     /// An observer that must not see the last proposal as the response to its request.
@@ -41,14 +43,20 @@ impl Relay {
     /// Records a packet for the leader. Returns its session if the packet was a stale write and has been replaced.
     fn record(&mut self, sender: Sender, packet: &mut Packet) -> Option<SessionId> {
         if let Packet::Revalidate(Revalidate::Ask { session, .. }) = packet {
-            self.owners.insert(*session, sender);
+            if self.owners.insert(*session, sender).is_none() {
+                self.unconfirmed.insert(*session);
+            }
             self.revalidations.push_back(sender);
         }
         let Packet::Request { request, .. } = packet else { return None };
         match OpCode::from_number(request.op)? {
             OpCode::Sync => self.syncs.push_back(sender),
-            OpCode::CreateSession => drop(self.owners.insert(request.session, sender)),
+            OpCode::CreateSession => {
+                self.owners.insert(request.session, sender);
+                self.unconfirmed.remove(&request.session);
+            }
             OpCode::CloseSession => {}
+            _ if self.unconfirmed.contains(&request.session) => {}
             _ if self.owners.get(&request.session).is_some_and(|owner| *owner != sender) => {
                 (request.op, request.body) = (OpCode::Delete.number(), Bytes::from_static(MOVED));
                 if let Sender::Observer(link) = sender {
@@ -110,6 +118,12 @@ impl Replica {
     }
 
     fn relay_request(&mut self, observer: LinkId, leader: LinkId, packet: &Packet, out: &mut Outputs) -> bool {
+        // After a leader transfer, this server's own global sessions are missing from `owners`.
+        if let Packet::Revalidate(Revalidate::Ask { session, .. }) = packet
+            && self.tracker.get(*session).is_some()
+        {
+            self.peers().relay.owners.entry(*session).or_insert(Sender::OwnClient);
+        }
         let ensemble = self.peers();
         match packet {
             // The leader would attribute a control message to this server.
@@ -134,7 +148,7 @@ impl Replica {
         let sender = match packet {
             Packet::Sync { .. } => relay.syncs.pop_front(),
             Packet::Revalidate(Revalidate::Answer { session, valid }) => {
-                if !valid {
+                if relay.unconfirmed.remove(session) && !valid {
                     relay.owners.remove(session);
                 }
                 let sender = relay.revalidations.pop_front();
@@ -151,5 +165,28 @@ impl Replica {
             out.send_packet(link, packet.clone());
         }
         true
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use oxkeeper_proto::quorum::Forwarded;
+
+    #[test]
+    fn a_revalidation_elsewhere_fences_a_global_session_but_not_a_local_one() {
+        let (session, home) = (SessionId(7), Sender::Observer(LinkId(1)));
+        let request = |op: OpCode| Packet::Request {
+            request: Forwarded { session, xid: Xid(1), op: op.number(), body: Bytes::new() },
+            auth: [].into(),
+        };
+        for is_global in [false, true] {
+            let mut relay = Relay::default();
+            if is_global {
+                relay.record(home, &mut request(OpCode::CreateSession));
+            }
+            relay.record(Sender::OwnClient, &mut Packet::Revalidate(Revalidate::Ask { session, timeout_ms: 1 }));
+            assert_eq!(relay.record(home, &mut request(OpCode::SetData)).is_some(), is_global);
+        }
     }
 }

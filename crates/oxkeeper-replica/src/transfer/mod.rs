@@ -110,8 +110,7 @@ impl Transfer {
     }
 
     /// Returns the input unless it has to wait.
-    #[cold]
-    pub(crate) fn admit(&mut self, now: Now, input: Input) -> Option<Input> {
+    fn admit(&mut self, now: Now, input: Input) -> Option<Input> {
         self.wake(now);
         let must_wait = match &input {
             Input::Submit(request) if self.waiter.as_mut().is_some_and(|waiter| waiter.queues(request)) => return None,
@@ -145,6 +144,20 @@ impl Replica {
         self.transfer.held.len()
     }
 
+    /// Only a synchronised learner's packets are held. Requests from any other peer are refused at once.
+    #[cold]
+    pub(crate) fn admit_during_transfer(&mut self, now: Now, input: Input) -> Option<Input> {
+        if self.is_from_non_learner(&input) {
+            self.transfer.wake(now);
+            return Some(input);
+        }
+        self.transfer.admit(now, input)
+    }
+
+    fn is_from_non_learner(&mut self, input: &Input) -> bool {
+        matches!(input, Input::Peer(oxkeeper_zab::Input::Packet { link, .. }) if self.peers().zab.learner_of(*link).is_none())
+    }
+
     pub(crate) fn tick_transfer(&mut self, state: &State, now: Now, out: &mut Outputs) {
         match self.transfer.phase {
             Phase::Probing(_) | Phase::Draining(_) => self.coordinate(state, now, out),
@@ -165,11 +178,8 @@ impl Replica {
     }
 
     fn replay(&mut self, state: &State, now: Now, input: Input, out: &mut Outputs) {
-        if let Input::Peer(oxkeeper_zab::Input::Packet { link, .. }) = &input
-            && self.peers().zab.learner_of(*link).is_none()
-        {
-            return;
+        if !self.is_from_non_learner(&input) {
+            self.step(state, now, input, out);
         }
-        self.step(state, now, input, out);
     }
 }

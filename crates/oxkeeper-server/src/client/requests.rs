@@ -339,7 +339,7 @@ impl Connection {
     /// waiting for the disk as may.
     fn is_stalled(&mut self, port: &ClientPort, op: OpCode, now: Millis) -> bool {
         let max = port.options.requests_max;
-        if port.serving.history.backlog.is_full() {
+        if port.serving.history.backlog.is_full() || port.core.transfer.is_full.load(Relaxed) {
             self.stalled_since.get_or_insert(now);
             return true;
         }

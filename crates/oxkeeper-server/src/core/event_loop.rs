@@ -165,6 +165,7 @@ impl<R: StateMachine + 'static> CoreLoop<R> {
         // Now they count as what the disk is to write.
         serving.history.backlog.shrink(submitted_bytes);
         self.transfers.take_events(&self.share.queue.transfer, &mut self.replica, serving.options.server, now);
+        self.transfers.limit_held(&self.share.queue.transfer, submitted_bytes);
         self.tell_of_quotas(now.monotonic);
         self.deliver();
         self.hand_on();

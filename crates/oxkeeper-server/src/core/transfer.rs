@@ -10,12 +10,17 @@ use oxkeeper_replica::{Now, Outputs};
 use oxkeeper_types::{Millis, ServerId};
 use std::collections::VecDeque;
 
+/// Held writes are proposed at once, so those of all servers together must fit a follower's send queue.
+const HELD_BYTES_MAX: usize = 8 << 20;
+
 #[derive(Default)]
 pub(super) struct Transfers {
     /// Callers of started transfers, oldest first. They may have timed out.
     callers: VecDeque<Sender<TransferResult>>,
     results: Vec<TransferResult>,
     paused_at: Millis,
+    /// Bytes that clients submitted during the current pause.
+    held_bytes: Option<usize>,
 }
 
 impl Transfers {
@@ -36,14 +41,17 @@ impl Transfers {
             match event {
                 TransferEvent::Paused { target } => {
                     self.paused_at = now.monotonic;
+                    self.held_bytes.get_or_insert(0);
                     mailbox.is_target.store(target == me, SeqCst);
                     tracing::info!("leader transfer to server {}: pausing writes", target.0);
                 }
                 TransferEvent::Resumed => {
+                    self.held_bytes = None;
                     mailbox.is_target.store(false, SeqCst);
                     tracing::info!("leader transfer: writes resumed after {paused_ms} ms; clients stayed connected");
                 }
                 TransferEvent::Disconnected => {
+                    self.held_bytes = None;
                     mailbox.is_target.store(false, SeqCst);
                     tracing::warn!("leader transfer: closed the client connections after {paused_ms} ms");
                 }
@@ -53,12 +61,35 @@ impl Transfers {
         }
     }
 
+    /// Stalls clients' writes while a pause holds too many. The disk backlog cannot: it would stop peer packets too.
+    pub fn limit_held(&mut self, mailbox: &TransferMailbox, submitted_bytes: usize) {
+        self.held_bytes = self.held_bytes.map(|held| held + submitted_bytes);
+        let is_full = self.held_bytes.is_some_and(|held| held > HELD_BYTES_MAX);
+        if mailbox.is_full.load(SeqCst) != is_full {
+            mailbox.is_full.store(is_full, SeqCst);
+        }
+    }
+
     /// Runs after the round's packets are sent, because a stopping server closes its links once it has the result.
     pub fn report(&mut self) {
         for result in self.results.drain(..) {
             if let Some(caller) = self.callers.pop_front() {
                 let _ = caller.send(result);
             }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn writes_stall_only_above_the_limit_and_during_a_pause() {
+        let mailbox = TransferMailbox::default();
+        for (held_bytes, expected) in [(Some(0), false), (Some(1), true), (None, false)] {
+            Transfers { held_bytes, ..Transfers::default() }.limit_held(&mailbox, HELD_BYTES_MAX);
+            assert_eq!(mailbox.is_full.load(SeqCst), expected);
         }
     }
 }

@@ -21,6 +21,8 @@ pub(crate) struct TransferMailbox {
     pub requests: Mutex<Vec<(TransferGoal, Sender<TransferResult>)>>,
     /// This server is about to lead, so its quorum port keeps early learners waiting instead of turning them away.
     pub is_target: AtomicBool,
+    /// No more writes can be held, so connections must wait.
+    pub is_full: AtomicBool,
 }
 
 /// A handle for moving the ensemble's leadership through one server.
