@@ -192,7 +192,7 @@ fn clients_are_served_at_an_ipv6_address_with_a_scope() {
         text.replace("clientPortAddress=127.0.0.1\n", "") + "clientPortAddress=::1%lo\n"
     });
     (1..=3).for_each(|id| trio.start_again(id));
-    eventually("it listens", || std::net::TcpStream::connect(("::1", trio.port(1))).is_ok());
+    eventually("all listen", || (1..=3).all(|id| std::net::TcpStream::connect(("::1", trio.port(id))).is_ok()));
     trio.stop();
 }
 
