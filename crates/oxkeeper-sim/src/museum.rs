@@ -70,7 +70,7 @@ bugs! {
     EarlyAckForgotten = "early-ack-forgotten", "a leader forgets what was acknowledged before NEWLEADER", "3911", 42;
     StrangerBelieved = "stranger-believed", "what a stranger says of epochs ends leaders, as often as it says it", "", 5;
     OldListKept = "old-list-kept", "the first list of members is kept, and counts beside those that come by files", "3814, 3829, 3830, 3842", 2;
-    PromiseNotCounted = "promise-not-counted", "a promise with a wish for a snapshot does not tell what history it stands upon, so it is not counted", "", 34;
+    PromiseNotCounted = "promise-not-counted", "a promise with a wish for a snapshot does not tell what history it stands upon, so it is not counted", "", 55;
     UsedUpEpochRefused = "used-up-epoch-refused", "a start refuses a log that goes on behind the end of an epoch's counter", "1277", 5;
     PassedEpochRefused = "passed-epoch-refused", "a start of a server on its own refuses a log in which 0x100000000 follows 0xffffffff", "1277", 25;
     LockByName = "lock-by-name", "a node under our name is ours, whatever session it is of", "Curator 1018", 58;
