@@ -165,12 +165,15 @@ pub struct Running {
     pub offered: Option<Epoch>,
     /// Links that have ended: what is sent there goes nowhere.
     pub ended: BTreeSet<LinkId>,
+    /// A file that a fault deleted while this process was running.
+    pub(crate) lost_file: Option<String>,
 }
 
 impl Default for Running {
     fn default() -> Running {
         Running {
             server: None,
+            lost_file: None,
             outcome: Outcome::default(),
             mode: Mode::Looking,
             shadow: Shadow::default(),

@@ -175,9 +175,14 @@ impl World {
                 }
             }
             Some(Err(error)) => {
+                let (error, lost_file) = (error.to_string(), running.lost_file.take());
                 self.end_process(h);
                 self.hosts[h].disk.crash(Loss::Nothing);
-                self.start_failed(h, &error.to_string());
+                // Recovery may give up on a file that vanishes under it. The next start must cope with the loss.
+                if lost_file.is_some_and(|name| error.contains(&format!("{name}: no such file"))) {
+                    return self.restart_after(h, RESTART_US);
+                }
+                self.start_failed(h, &error);
             }
         }
     }

@@ -99,3 +99,11 @@ fn planted_bugs_are_found() {
         assert_eq!(planted(bug, options), Some(rule), "{}", bug.name());
     }
 }
+
+/// 1530: a leader held an unsynchronised peer's request during a transfer. 7579: a log is deleted during recovery.
+#[test]
+fn seeds_that_once_failed_pass() {
+    for seed in [1530, 7579] {
+        assert_eq!(run(&RunOptions::of_seed(seed), false).violation, None, "seed {seed}");
+    }
+}

@@ -80,6 +80,9 @@ impl World {
         let what = match r.below(10) {
             0..3 => {
                 host.disk.lose(&path);
+                if let Some(running) = &mut self.hosts[h].running {
+                    running.lost_file = Some(name.clone());
+                }
                 "is gone"
             }
             3..6 => {
