@@ -151,6 +151,10 @@ impl Replica {
             self.transfer.wake(now);
             return Some(input);
         }
+        // A request keeps its session alive even while it is held.
+        if let Input::Submit(request) = &input {
+            self.touch(request.session, now);
+        }
         self.transfer.admit(now, input)
     }
 
