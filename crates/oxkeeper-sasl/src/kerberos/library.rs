@@ -94,8 +94,17 @@ pub(super) fn library() -> Result<&'static Library, Error> {
     LIBRARY.get_or_init(load).as_ref().map_err(Error::clone)
 }
 
+/// Checked at run time, because the packages set `crt-static` for the final crate only.
+fn is_statically_linked() -> bool {
+    // SAFETY: `getauxval` has no preconditions. AT_BASE is the address of the dynamic loader.
+    #[cfg(target_os = "linux")]
+    return unsafe { libc::getauxval(libc::AT_BASE) } == 0;
+    #[cfg(not(target_os = "linux"))]
+    cfg!(target_feature = "crt-static")
+}
+
 fn open() -> Result<Raw, Error> {
-    if cfg!(target_feature = "crt-static") {
+    if is_statically_linked() {
         return Err(Error::new(
             "this statically linked binary cannot use Kerberos; install the oxkeeper-kerberos package or run the \
              oxkeeper:compat image",
