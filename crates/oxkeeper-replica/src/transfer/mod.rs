@@ -60,7 +60,7 @@ enum Phase {
     Draining(Attempt),
     /// A learner holds writes. `reported` is the zxid of its last `Drained` message.
     Paused { attempt: i64, reported: Option<Zxid> },
-    /// Discovery and synchronisation are under way. Connections survive only if they establish `epoch`.
+    /// Discovery and synchronisation are in progress. Connections survive only if they establish `epoch`.
     Switching { epoch: Epoch, deadline: Millis, has_left_role: bool },
 }
 
