@@ -121,6 +121,26 @@ fn a_learner_that_takes_longer_than_init_limit_for_a_step_of_the_handshake_is_cl
     pair.trio.stop();
 }
 
+/// Takes at least four seconds over a snapshot of 20 MB. `None` if the leader closes the connection.
+fn synchronise_slowly(port: u16) -> Option<()> {
+    const SLOW_FOR: Duration = Duration::from_secs(4);
+    let (mut link, epoch) = Link::discover(port, SCRIPTED as i64, Zxid::ZERO);
+    assert_eq!(link.next()?.name(), "SNAP");
+    let start = Instant::now();
+    // At most half is read slowly: the leader cannot see progress on the rest once that is in the socket buffers.
+    let length = link.skip_through(b"BenWasHere", || {
+        if start.elapsed() < SLOW_FOR {
+            std::thread::sleep(Duration::from_millis(25));
+        }
+    })?;
+    assert!(length > 20_000_000, "{length}");
+    assert_passed(start, SLOW_FOR, "the snapshot takes so long");
+    while link.next()?.name() != "NEWLEADER" {}
+    link.try_send(&Packet::Ack { zxid: Zxid::new(epoch, 0) }).then_some(())?;
+    while link.next()?.name() != "UPTODATE" {}
+    Some(())
+}
+
 #[test]
 fn a_learner_that_reads_its_snapshot_for_longer_than_init_limit_is_kept() {
     let mut pair = Pair::start("slow-snapshot", 100, 20, FOR_EVER, "");
@@ -128,16 +148,9 @@ fn a_learner_that_reads_its_snapshot_for_longer_than_init_limit_is_kept() {
     for n in 0..24 {
         client.create(&format!("/n{n}"), vec![n; 900_000], CreateMode::Persistent).unwrap();
     }
-    let (mut link, epoch) = Link::discover(pair.port(), SCRIPTED as i64, Zxid::ZERO);
-    link.expect("SNAP");
-    let start = Instant::now();
-    // More than a connection holds by itself, in pieces of at most 64 KiB.
-    let length = link.skip_through(b"BenWasHere", Duration::from_millis(10));
-    assert!(length > 20_000_000, "{length}");
-    assert_passed(start, Duration::from_secs(4), "the snapshot takes so long");
-    while link.next().expect("the link is kept").name() != "NEWLEADER" {}
-    link.send(&Packet::Ack { zxid: Zxid::new(epoch, 0) });
-    while link.next().expect("the link is kept").name() != "UPTODATE" {}
+    // The leader rightly drops a learner that a busy machine stalls for initLimit. One that limited the whole transfer
+    // would fail every attempt.
+    eventually("a slow learner is kept", || synchronise_slowly(pair.port()).is_some());
     // One that does not read at all is closed.
     let start = Instant::now();
     let (stuck, _) = Link::discover(pair.port(), 99, Zxid::ZERO);

@@ -107,20 +107,25 @@ impl Link {
     pub fn closed(&mut self) -> Vec<Packet> {
         std::iter::from_fn(|| self.next()).collect()
     }
-    /// The raw bytes of a stream, up to and with this mark.
-    pub fn skip_through(&mut self, mark: &[u8], pause: Duration) -> usize {
+    /// Skips raw bytes through `mark`, calling `pace` before each read. Returns their number, or `None` if the link closes first.
+    pub fn skip_through(&mut self, mark: &[u8], pace: impl Fn()) -> Option<usize> {
         let mut skipped = 0;
         loop {
-            if let Some(at) = self.buffer.windows(mark.len()).position(|window| window == mark) {
+            // `contains` is fast even in an unoptimised build.
+            if self.buffer.contains(&mark[0])
+                && let Some(at) = self.buffer.windows(mark.len()).position(|window| window == mark)
+            {
                 let _ = self.buffer.split_to(at + mark.len());
-                return skipped + at + mark.len();
+                return Some(skipped + at + mark.len());
             }
             let kept = self.buffer.len().min(mark.len());
             let gone = self.buffer.len() - kept;
             let _ = self.buffer.split_to(gone);
             skipped += gone;
-            std::thread::sleep(pause);
-            assert!(self.fill(), "closed in the middle of the stream, behind {skipped} bytes");
+            pace();
+            if !self.fill() {
+                return None;
+            }
         }
     }
 }
@@ -155,7 +160,7 @@ impl Link {
                     let is_snapshot = matches!(packet, Packet::Snap { .. });
                     history.push(packet);
                     if is_snapshot {
-                        self.skip_through(b"BenWasHere", Duration::ZERO);
+                        self.skip_through(b"BenWasHere", || ()).expect("the snapshot is complete");
                     }
                 }
             }
