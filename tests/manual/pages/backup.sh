@@ -1,5 +1,7 @@
 # shellcheck shell=bash disable=SC2154
 cli() { oxkeeper cli -server "127.0.0.1:$(port 2181)" --quiet "$@"; }
+# The test has no user named oxkeeper.
+install() { command install "${@/#oxkeeper/$UID}"; }
 
 for id in 1 2 3; do
   on $id

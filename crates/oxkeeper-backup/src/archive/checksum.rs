@@ -46,16 +46,23 @@ fn name(path: &Path) -> String {
     path.file_name().unwrap_or_default().to_string_lossy().into_owned()
 }
 
+/// Finds a missing or truncated file without reading it.
+pub fn verify_length(dir: &Path, entry: &FileEntry) -> Result {
+    let path = dir.join(&entry.name);
+    match path.metadata().ok().filter(|meta| meta.is_file()).map(|meta| meta.len()) {
+        None => Err(damaged(&path, "is missing, so the archive is incomplete")),
+        Some(bytes) if bytes < entry.bytes => {
+            Err(damaged(&path, format!("is incomplete: it has {bytes} of {} bytes", entry.bytes)))
+        }
+        Some(_) => Ok(()),
+    }
+}
+
 /// Compares a file with its manifest entry. The result can continue with appended bytes.
 pub fn verify(dir: &Path, entry: &FileEntry) -> Result<Hasher> {
+    verify_length(dir, entry)?;
     let path = dir.join(&entry.name);
-    if !path.is_file() {
-        return Err(damaged(&path, "is missing, so the archive is incomplete"));
-    }
     let hasher = Hasher::of_file(&path, entry.bytes)?;
-    if hasher.bytes < entry.bytes {
-        return Err(damaged(&path, format!("is incomplete: it has {} of {} bytes", hasher.bytes, entry.bytes)));
-    }
     if hasher.hex() != entry.sha256 {
         return Err(damaged(&path, "is corrupt: its SHA-256 differs from the manifest's"));
     }

@@ -1,6 +1,6 @@
 //! The archive directory. Files are synced before the manifest lists them, and deleted only after it no longer does.
 
-mod checksum;
+pub mod checksum;
 pub mod manifest;
 pub mod replay;
 pub mod segment_writer;

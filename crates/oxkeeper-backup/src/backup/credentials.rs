@@ -52,7 +52,11 @@ impl Credentials {
             options.connector = Arc::new(Tls::with_options(tls).map_err(fatal)?);
         }
         if let Some(file) = &self.auth_file {
-            options.auth.push(("digest".into(), read_digest(file)?));
+            let line = read_digest(file)?;
+            // Surrounding spaces may be a slip or part of the password. A session can hold both identities.
+            options
+                .auth
+                .extend(BTreeSet::from([&line, line.trim()]).into_iter().map(|text| ("digest".into(), text.into())));
         }
         let connected = match Login::resolve(self.login.as_deref(), &properties).map_err(fatal)? {
             Some(login) => Client::connect_with_login(&servers, options, login),
@@ -105,11 +109,11 @@ fn client_addresses(config: &Config, ensemble: &EnsembleConfig, secure: bool) ->
     Ok(Vec::from_iter(servers).join(","))
 }
 
-fn read_digest(file: &Path) -> Result<Vec<u8>> {
+fn read_digest(file: &Path) -> Result<String> {
     let text = read_text(file).map_err(cannot("read", file))?;
     let text = text.ok_or_else(|| fatal(format!("--auth-file {}: no such file", file.display())))?;
-    match text.trim_matches(['\r', '\n']) {
-        line if line.contains(':') && !line.contains(['\r', '\n']) => Ok(line.into()),
+    match Vec::from_iter(text.split(['\r', '\n']).filter(|line| !line.trim().is_empty()))[..] {
+        [line] if line.contains(':') => Ok(line.into()),
         _ => Err(fatal(format!("--auth-file {}: expected one line, USER:PASSWORD", file.display()))),
     }
 }

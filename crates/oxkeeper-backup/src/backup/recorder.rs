@@ -3,7 +3,7 @@
 use super::report::Reporter;
 use crate::archive::segment_writer::{SegmentWriter, SharedTree};
 use crate::archive::{Archive, replay};
-use crate::console::note;
+use crate::console::{Progress, note};
 use crate::error::{Error, Result, fatal, unavailable};
 use crate::source::{Event, Source, Stream};
 use crate::time::Time;
@@ -94,7 +94,7 @@ impl<'a> Recorder<'a> {
 
     fn connect_and_record(&mut self) -> Result {
         if let (None, false, Some(newest)) = (&self.writer, self.needs_snapshot, self.archive.newest()) {
-            let tree = replay::load(&self.archive.dir, newest, |_| true)?;
+            let tree = replay::load(&self.archive.dir, newest)?;
             self.writer = Some(SegmentWriter::resume(&self.archive.dir, tree, newest)?);
         }
         let after = self.writer.as_ref().map(|writer| resume_point(writer.segment().last_zxid));
@@ -123,16 +123,19 @@ impl<'a> Recorder<'a> {
         result
     }
 
-    fn next(&self, stream: &mut dyn Stream) -> Result<Event> {
-        if self.is_stopping() { Err(unavailable("stopped")) } else { stream.next() }
+    fn next(&self, stream: &mut dyn Stream, progress: &Progress) -> Result<Event> {
+        let event = if self.is_stopping() { Err(unavailable("stopped")) } else { stream.next() }?;
+        progress.advance(if let Event::Txn(txn) = &event { txn.len() } else { 0 });
+        Ok(event)
     }
 
     /// Continues the newest segment. On failure the writer is dropped, since it may hold uncommitted transactions.
     fn catch_up(&mut self, stream: &mut dyn Stream, mut writer: SegmentWriter) -> Result<SegmentWriter> {
         let (last, digest) = (writer.segment().last_zxid, writer.segment().digest);
         let mut is_same_history = resume_point(last) == last;
+        let progress = Progress::new("Catching up", None);
         loop {
-            match self.next(stream)? {
+            match self.next(stream, &progress)? {
                 Event::Idle => {}
                 Event::Txn(txn) if is_same_history => self.record(&mut writer, &txn)?,
                 Event::Txn(txn) => {
@@ -157,8 +160,9 @@ impl<'a> Recorder<'a> {
         let mut tree = stream.read_snapshot()?;
         // On a fuzzy tree, only the last digest has to match.
         let (mut matches, mut last_write) = (true, Time::default());
+        let progress = Progress::new("Catching up", None);
         loop {
-            match self.next(stream)? {
+            match self.next(stream, &progress)? {
                 Event::Idle => {}
                 Event::Txn(txn) => {
                     if let Some(entry) = apply(&mut tree, &txn)? {

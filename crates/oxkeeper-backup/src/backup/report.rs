@@ -1,7 +1,7 @@
 //! Reports what an archive can restore: during a backup, and for `--status` and `--verify`.
 
 use crate::archive::manifest::Segment;
-use crate::archive::{Archive, replay};
+use crate::archive::{Archive, checksum, replay};
 use crate::console::{note, print};
 use crate::error::{Result, fatal};
 use crate::time::Time;
@@ -51,7 +51,11 @@ pub fn inspect(dir: &Path, verify: bool, max_lag: Option<Duration>, json: bool) 
     let (mut rows, mut damaged, mut previous) = (Vec::new(), 0, None);
     for segment in &archive.manifest.segments {
         let &Segment { first_zxid, last_zxid, from, until, .. } = segment;
-        let error = if verify { replay::load(dir, segment, |_| true).err() } else { None };
+        let error = if verify {
+            replay::load(dir, segment).err()
+        } else {
+            segment.files().find_map(|file| checksum::verify_length(dir, file).err())
+        };
         if let Some(error) = &error {
             // A running backup may have expired it meanwhile.
             if Archive::open(dir)?.manifest.segments.iter().all(|listed| listed.first_zxid != first_zxid) {
@@ -62,7 +66,7 @@ pub fn inspect(dir: &Path, verify: bool, max_lag: Option<Duration>, json: bool) 
         }
         let bytes = segment.files().map(|file| file.bytes).fold(0, u64::saturating_add);
         let after_gap = previous.replace(last_zxid).is_some_and(|previous| previous != first_zxid);
-        let intact = verify.then_some(error.is_none());
+        let intact = (verify || error.is_some()).then_some(error.is_none());
         if json {
             rows.push(json!({
                 "from": from.to_string(), "until": until.to_string(),

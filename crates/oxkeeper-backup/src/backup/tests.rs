@@ -17,11 +17,12 @@ use std::time::Duration;
 
 const END: &str = "end of script";
 
-/// A history is a word. Its Nth letter is a node, created by transaction N at N seconds.
+/// A history is a word. Its Nth letter is a node, created by transaction N at N seconds. A digit has its own value as the time.
 fn build(history: &str) -> (Tree, Vec<u8>) {
     let (mut tree, mut bytes) = (Tree::new(Default::default()), Vec::new());
     for (name, n) in history.chars().zip(1..) {
-        let header = TxnHeader { session: SessionId(1), cxid: 0, zxid: Zxid(n), time: n * 1000 };
+        let time = name.to_digit(10).map_or(n, i64::from) * 1000;
+        let header = TxnHeader { session: SessionId(1), cxid: 0, zxid: Zxid(n), time };
         let (op, path, acl) = (OpCode::Create, format!("/{name}"), open_acl());
         let txn = Txn::Create { op, path, data: None, acl, ephemeral: false, parent_cversion: n as i32 };
         let mut entry = TxnEntry { header, txn, digest: None };
@@ -161,4 +162,31 @@ fn retention_keeps_every_point_of_its_window() {
 fn retention_keeps_the_last_backup_before_a_long_outage() {
     let recorded = record_with(&["a@1 .", "abcdefg@7 ."], Some(Duration::from_secs(3)), Duration::from_secs(2));
     assert_eq!(recorded.ranges(), [(1, 1), (7, 7)]);
+}
+
+#[test]
+fn a_time_selects_a_prefix_even_if_the_clock_goes_backwards() {
+    // The second leader's clock is behind the first one's.
+    let recorded = record(&["1@1 . 12 126", "126 1263 . 12634 126348"]);
+    let archive = Archive::open(&recorded.dir).unwrap();
+    for (ms, history, omitted) in [
+        (2999, "12", None),
+        (3000, "12", Some(Zxid(4))),
+        (5999, "12", Some(Zxid(5))),
+        (6000, "12634", None),
+        (8000, "126348", None),
+    ] {
+        let (tree, reported) = point::resolve(&archive, Some(Point::Time(Time(ms)))).unwrap();
+        assert_eq!((tree.digest(), reported), (build(history).0.digest(), omitted), "{ms}");
+    }
+    assert!(recorded.restores(Some(Point::Zxid(Zxid(4))), "1263"));
+}
+
+#[test]
+fn a_clock_that_goes_backwards_between_segments_keeps_them_in_order() {
+    let recorded = record_with(&["1@1 .", "12 126 .", "126 1263 12638 ."], None, Duration::from_secs(4));
+    assert_eq!(recorded.ranges(), [(1, 3), (3, 5)]);
+    for (ms, history) in [(3000, "12"), (6000, "1263"), (8000, "12638")] {
+        assert!(recorded.restores(Some(Point::Time(Time(ms))), history), "{ms}");
+    }
 }

@@ -13,8 +13,10 @@ use oxkeeper_storage::names::{ACCEPTED_EPOCH, CURRENT_EPOCH, INITIALIZE, VERSION
 use oxkeeper_storage::{RealDisk, upload::EPOCH_MAX};
 use oxkeeper_tree::Tree;
 use oxkeeper_types::{Epoch, Millis, Owner, Zxid};
+use rustix::process::geteuid;
 use std::collections::BTreeSet;
 use std::fs;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 /// Covers elections that the old ensemble held after the backup. Servers reject a client that has seen a higher zxid,
@@ -33,6 +35,10 @@ pub fn restore(archive: &Archive, at: Option<Point>, epoch: Option<i64>, target:
     }
     let dirs = directories(target)?;
     require_no_data(&dirs)?;
+    // A server would look one level higher, find nothing and start empty.
+    if target.ends_with(VERSION_DIR) {
+        return Err(fatal(format!("{} is not a dataDir; name its parent directory", target.display())));
+    }
     let mut tree = point::load(archive, at)?;
     let (zxid, nodes, sessions) = (tree.last_processed(), tree.node_count(), tree.sessions().len());
     start_epoch(&mut tree, epoch);
@@ -50,6 +56,9 @@ pub fn restore(archive: &Archive, at: Option<Point>, epoch: Option<i64>, target:
         dir.display(),
         epoch.0
     ));
+    if let Some(user) = dir.metadata().ok().map(|meta| meta.uid()).filter(|user| *user != 0 && geteuid().is_root()) {
+        note(format!("warning: only root can read the restored files; run `chown -R {user} {}`", dir.display()));
+    }
     if ttl_nodes > 0 {
         note(format!("note: the servers need extendedTypesEnabled=true, or they delete the {ttl_nodes} TTL node(s)"));
     }
@@ -58,6 +67,12 @@ pub fn restore(archive: &Archive, at: Option<Point>, epoch: Option<i64>, target:
 
 /// `dataDir` and `dataLogDir`.
 fn directories(target: &Path) -> Result<[PathBuf; 2]> {
+    if target == Path::new("-") || !target.is_dir() && target.extension().is_some_and(|extension| extension == "json") {
+        return Err(fatal(format!(
+            "{} is not a data directory; to write an export, add --subtree PATH",
+            target.display()
+        )));
+    }
     if target.is_file() || !target.exists() && target.extension().is_some_and(|extension| extension == "cfg") {
         let storage = crate::config::load(target, &[])?.storage;
         return Ok([storage.data_dir, storage.data_log_dir]);

@@ -2,6 +2,7 @@
 
 use crate::archive::manifest::{Segment, parse_zxid};
 use crate::archive::{Archive, replay};
+use crate::console::note;
 use crate::error::{Result, fatal};
 use crate::time::Time;
 use oxkeeper_tree::Tree;
@@ -46,6 +47,20 @@ impl Point {
 }
 
 pub fn load(archive: &Archive, point: Option<Point>) -> Result<Tree> {
+    let (tree, omitted) = resolve(archive, point)?;
+    if let Some(omitted) = omitted {
+        note(format!(
+            "warning: the leaders' clocks disagree around this time. The restore stops at {}, before the first transaction \
+             with a later time, although {omitted} has an earlier time again; --at {omitted} includes it",
+            tree.last_processed()
+        ));
+    }
+    Ok(tree)
+}
+
+/// A state is always a prefix of the history. If times go backwards, this also returns the segment's last transaction that is
+/// old enough but outside that prefix.
+pub fn resolve(archive: &Archive, point: Option<Point>) -> Result<(Tree, Option<Zxid>)> {
     let segments = &archive.manifest.segments;
     let point = point.unwrap_or(Point::Zxid(archive.newest().expect("an open archive has a segment").last_zxid));
     let is_earlier = |segment: &&Segment| point.compare(segment.last_zxid, segment.until).is_gt();
@@ -59,14 +74,17 @@ pub fn load(archive: &Archive, point: Option<Point>) -> Result<Tree> {
     };
     // A leader with a fast clock stamps transactions with times after the segment's end.
     let replay = |segment: &Segment| {
-        replay::load(&archive.dir, segment, |txn| point.compare(txn.zxid, Time(txn.time).min(segment.until)).is_ge())
+        replay::load_prefix(&archive.dir, segment, |txn| {
+            point.compare(txn.zxid, Time(txn.time).min(segment.until)).is_ge()
+        })
     };
     // The boundary between two segments survives damage to either.
-    let tree = replay(segment).or_else(|error| covering.next().map_or(Err(error), replay))?;
+    let (tree, rest) = replay(segment).or_else(|error| covering.next().map_or(Err(error), replay))?;
     match (point, tree.last_processed()) {
         (Point::Zxid(zxid), reached) if zxid != reached => {
             Err(fatal(format!("the archive has no transaction {zxid}. Nearest for --at: {reached} before it")))
         }
-        _ => Ok(tree),
+        (Point::Zxid(_), _) => Ok((tree, None)),
+        (Point::Time(time), _) => Ok((tree, rest.filter(|txn| Time(txn.time) <= time).last().map(|txn| txn.zxid))),
     }
 }

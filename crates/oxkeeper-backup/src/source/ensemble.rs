@@ -3,6 +3,7 @@
 use super::connection::Connection;
 use super::observer::Observer;
 use super::{POLL_INTERVAL, Source, Stream};
+use crate::console::note;
 use crate::error::{Result, fatal, unavailable};
 use oxkeeper_config::{Config, EnsembleConfig};
 use oxkeeper_proto::quorum::{LEARNER_PROTOCOL, LearnerInfo, Packet};
@@ -22,6 +23,8 @@ use std::{io, thread};
 const FIRST_ID: i64 = 1_000_000;
 const IDS_PER_RANGE: usize = 8;
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
+/// Longer than a normal election.
+const SILENT_WAIT: Duration = Duration::from_secs(2);
 
 pub struct Options {
     pub follow: bool,
@@ -100,7 +103,11 @@ impl EnsembleSource {
             spawned.map_err(|error| fatal(format!("cannot start a thread: {error}")))?;
         }
         let (started, mut failures) = (Instant::now(), BTreeMap::new());
+        let mut has_noted = false;
         while started.elapsed() < self.options.timeout && !self.options.stop.load(Relaxed) {
+            if started.elapsed() >= SILENT_WAIT && !std::mem::replace(&mut has_noted, true) {
+                note(format!("Waiting up to {:?} for a leader to accept the backup", self.options.timeout));
+            }
             let Ok((place, result)) = results.recv_timeout(POLL_INTERVAL) else { continue };
             let why = match result {
                 Ok(leader) if leader.epoch >= epoch => return Ok(leader),

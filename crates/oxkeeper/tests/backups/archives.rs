@@ -66,6 +66,9 @@ fn a_corrupt_or_incomplete_file_is_refused() {
             let before = files(&archive.0);
             assert_not_restored(&archive.0, at, &name);
             assert_refused(run("backup --verify", &[&archive.0]), &name);
+            if damaged != Some(&flipped[..]) {
+                assert_refused(run("backup --status", &[&archive.0]), &name);
+            }
             assert_eq!(files(&archive.0), before);
         }
     }
@@ -120,5 +123,9 @@ fn a_restore_overwrites_nothing() {
     }
     assert_refused(run("restore --subtree /", &[&archive, &used.join("version-2/currentEpoch")]), "already exists");
     assert_eq!(files(&used.join("version-2")), before);
+    assert_refused(run("restore", &[&archive, &scratch.0.join("data/version-2")]), "name its parent");
+    for target in ["-".into(), scratch.0.join("app.json")] {
+        assert_refused(run("restore", &[&archive, &target]), "add --subtree");
+    }
     assert!(!scratch.0.join("data").exists());
 }

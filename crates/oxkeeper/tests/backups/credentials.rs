@@ -55,6 +55,7 @@ fn a_restricted_root_requires_its_administrator() {
     assert_refused(back_up_as(&trio, "root:wrong"), "NoAuth");
     assert_refused(back_up_as(&trio, "secret"), "expected one line");
     back_up_as(&trio, "\u{feff}root:secret\r\n").ok();
+    back_up_as(&trio, " \nroot:secret  \n\t\n").ok();
     client.sync("/").unwrap();
     assert_eq!(client.get_acl("/").unwrap().1, before);
 }
@@ -91,4 +92,19 @@ fn an_administrator_can_log_in_with_sasl() {
     let trio = ensemble(|dir| jaas(dir, "secret") + lines);
     assert_refused(back_up(&trio, ""), "has a super user");
     back_up(&trio, &format!("--login {}", trio.dir().join("jaas.conf").display())).ok();
+}
+
+#[test]
+fn mandatory_client_authentication_requires_an_accepted_identity() {
+    let trio = ensemble(|_| "enforce.auth.enabled=true\nenforce.auth.schemes=digest\n".into());
+    assert_refused(back_up(&trio, ""), "the ensemble requires authentication");
+    back_up_as(&trio, "joe:test").ok();
+
+    let lines = "authProvider.1=org.apache.zookeeper.server.auth.SASLAuthenticationProvider\nsessionRequireClientSASLAuth=true\n";
+    let trio = ensemble(|dir| jaas(dir, "secret") + lines);
+    let login = format!("--login {}", trio.dir().join("jaas.conf").display());
+    assert_refused(back_up_as(&trio, "joe:test"), "the ensemble requires authentication");
+    back_up(&trio, &login).ok();
+    jaas(trio.dir(), "wrong");
+    assert_refused(back_up(&trio, &login), "the ensemble requires authentication");
 }

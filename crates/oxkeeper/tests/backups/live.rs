@@ -3,7 +3,9 @@
 use super::*;
 use oxkeeper_client::CreateMode::{Ephemeral, Persistent};
 use oxkeeper_client::blocking::Client;
+use std::io::Read;
 use std::os::unix::fs::PermissionsExt;
+use std::process::Stdio;
 use std::sync::mpsc::{RecvTimeoutError, channel};
 use std::time::Duration;
 
@@ -142,4 +144,69 @@ fn a_full_disk_ends_the_backup_and_keeps_the_archive_intact() {
     }
     Follower::start(&config, &archive, "").wait_for(client.last_zxid().0);
     assert_eq!(export(&archive, "--subtree /").len(), 2);
+}
+
+#[test]
+fn a_backup_follows_reconfigurations_and_leader_transfers_without_a_gap() {
+    let line = |trio: &Trio, id| format!("server.{id}={};127.0.0.1:{}", trio.member(id), trio.port(id));
+    // Only server 3 knows of itself, so the backup has to learn its address from the stream.
+    let mut trio = Trio::new("backup-reconfig", |id, text, trio| {
+        let members = Vec::from_iter((1..=id.max(2)).map(|id| line(trio, id))).join("\n");
+        format!("{}{members}\nreconfigEnabled=true\nskipACL=yes\n", text.split_once("server.1=").unwrap().0)
+    });
+    (1..=2).for_each(|id| trio.start_again(id));
+    trio.wait_for_leader(2);
+    let (client, archive) = (trio.client(1), trio.dir().join("archive"));
+    client.create("/app", "", Persistent).unwrap();
+    let follower = Follower::start(&trio.config(1), &archive, "");
+    let mut written = Vec::new();
+    let mut write = |text: &'static str| {
+        eventually("writes resume", || client.set("/app", text, -1).is_ok());
+        follower.wait_for(client.last_zxid().0);
+        written.push((client.last_zxid(), text));
+    };
+    write("two members");
+    trio.start_again(3);
+    trio.wait_for_leader(3);
+    client.reconfig(Some(&line(&trio, 3)), None, None, -1).unwrap();
+    write("three members");
+    eventually("server 3 takes over", || shell::run(trio.port(1), trio.dir(), &["move-leader", "3"], b"").code == 0);
+    write("transferred");
+    // Removing the leader may close the connection before the response.
+    let removed = client.reconfig(None, Some("3"), None, -1);
+    assert!(removed.as_ref().err().is_none_or(|error| error.is_of_the_connection()), "{removed:?}");
+    eventually("server 3 steps down", || trio.mode(3).as_deref() != Some("leader"));
+    write("leader removed");
+    follower.stop();
+    assert_eq!(json(run("backup --json --verify", &[&archive]))["segments"].as_array().unwrap().len(), 1);
+    for (zxid, text) in written {
+        assert_eq!(export(&archive, &format!("--subtree /app --at {zxid}"))[0]["text"], text);
+    }
+}
+
+#[test]
+fn long_steps_report_progress_on_stderr() {
+    let down = Trio::new("backup-progress", |_, text, _| text);
+    let (archive, reports) = (down.dir().join("archive"), down.dir().join("stderr"));
+    let mut command_line = command("backup --timeout 60s", &[&down.config(1), &down.dir().join("unused")]);
+    let waiting =
+        Follower { child: command_line.stderr(fs::File::create(&reports).unwrap()).spawn().unwrap(), reports };
+
+    let (scratch, server) = gate::single("backup-progress", "");
+    for path in ["/a", "/b"] {
+        server.client().create(path, vec![b'x'; 900_000], Persistent).unwrap();
+    }
+    server.client().create("/c", "", Persistent).unwrap();
+    run("backup", &[&scratch.0.join("zoo.cfg"), &archive]).ok();
+    let mut restore = command("restore --subtree /", &[&archive, &"-"]);
+    let mut child = restore.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
+    // A full pipe makes the export slow on any machine.
+    let mut first = [0];
+    child.stdout.as_mut().unwrap().read_exact(&mut first).unwrap();
+    std::thread::sleep(Duration::from_secs(2));
+    let output = child.wait_with_output().unwrap();
+    let stderr = String::from_utf8(output.stderr).unwrap();
+    assert!(stderr.contains("Exporting: 1.72 MiB\n"), "{stderr}");
+    serde_json::from_slice::<Value>(&[&first, &output.stdout[..]].concat()).unwrap();
+    eventually("the wait is reported", || fs::read_to_string(&waiting.reports).unwrap().contains("Waiting up to 60s"));
 }
