@@ -14,8 +14,9 @@ use std::time::Duration;
 
 const REQUEST_TIMEOUT: &str = "zookeeper.request.timeout";
 const MAX_BUFFER: &str = "jute.maxbuffer";
-/// Switches of the reference's client that have no counterpart here, though somebody may count on them.
-const WITHOUT_EFFECT: &[&str] = &["zookeeper.disableAutoWatchReset", "zookeeper.shuffleDnsResponse"];
+const DISABLE_WATCH_RESET: &str = "zookeeper.disableAutoWatchReset";
+const SHUFFLE_DNS_RESPONSE: &str = "zookeeper.shuffleDnsResponse";
+const SRV_REFRESH: &str = "zookeeper.hostProvider.dnsSrvRefreshIntervalSeconds";
 
 /// A request that is to wait for good.
 const FOREVER: Duration = Duration::from_secs(365 * 24 * 3600);
@@ -112,16 +113,17 @@ impl Properties {
 
     /// A client that is made as the properties say, and what of them it does not do.
     pub fn builder(&self) -> Result<(Builder, Vec<String>), Failure> {
-        let mut builder = Client::builder();
+        let mut builder = Client::builder().shuffle_dns_response(self.is_true(SHUFFLE_DNS_RESPONSE));
         if let Some(ms) = self.number(REQUEST_TIMEOUT)? {
             builder = builder.request_timeout(if ms == 0 { FOREVER } else { Duration::from_millis(ms) });
         }
         if let Some(bytes) = self.number(MAX_BUFFER)? {
             builder = builder.request_bytes_max(bytes as usize);
         }
-        let without_effect = WITHOUT_EFFECT.iter().filter(|key| self.is_true(key));
-        let mut left_out: Vec<String> =
-            without_effect.map(|key| format!("{key} has no effect on this shell")).collect();
+        if let Some(seconds) = self.number(SRV_REFRESH)? {
+            builder = builder.srv_refresh(Duration::from_secs(seconds));
+        }
+        let mut left_out = Vec::new();
         if let Some(tls) = &self.tls {
             left_out.extend_from_slice(tls.warnings());
             builder = builder.transport(tls.clone());
@@ -131,6 +133,11 @@ impl Properties {
         }
         left_out.extend(self.login_warning.clone());
         Ok((builder, left_out))
+    }
+
+    /// Applies to the user's own session. The sessions that hold locks depend on their watches.
+    pub(crate) fn restores_watches(&self) -> bool {
+        !self.is_true(DISABLE_WATCH_RESET)
     }
 
     fn is_true(&self, key: &str) -> bool {
@@ -166,6 +173,9 @@ mod tests {
     fn what_cannot_be_done_is_refused_or_said() {
         let refusal = |flags| of(flags).builder().map(drop).expect_err("it is refused").message;
         assert!(refusal("-Djute.maxbuffer=1MB").starts_with("jute.maxbuffer=1MB: expected a whole number"));
+        assert!(
+            refusal("-Dzookeeper.hostProvider.dnsSrvRefreshIntervalSeconds=-1").contains("expected a whole number")
+        );
         let said = |flags| of(flags).builder().expect("it works").1.len();
         assert_eq!(said("-Djava.security.auth.login.config=jaas.conf"), 1);
         assert_eq!(said("-Djava.security.auth.login.config=jaas.conf -Dzookeeper.sasl.client=false"), 0);

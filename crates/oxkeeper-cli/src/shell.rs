@@ -197,7 +197,8 @@ async fn open(
 ) -> Result<Client, Failure> {
     let (builder, left_out) = properties.builder()?;
     left_out.iter().for_each(|text| printer.err(text));
-    let mut builder = builder.session_timeout(options.timeout).impatient();
+    let mut builder =
+        builder.session_timeout(options.timeout).impatient().restore_watches(properties.restores_watches());
     if options.read_only {
         builder = builder.read_only();
     }

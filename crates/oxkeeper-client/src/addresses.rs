@@ -39,6 +39,8 @@ impl fmt::Display for Target {
 #[derive(Default)]
 pub(crate) struct Addresses {
     shuffle: bool,
+    /// Ignores the resolver's preference for IPv4 or IPv6.
+    mix_families: bool,
     preferred: Option<Target>,
     /// Tried once every name has had its first attempt.
     deferred: VecDeque<Target>,
@@ -49,6 +51,10 @@ pub(crate) struct Addresses {
 impl Addresses {
     pub fn new(shuffle: bool) -> Addresses {
         Addresses { shuffle, ..Addresses::default() }
+    }
+
+    pub fn fully_shuffled() -> Addresses {
+        Addresses { mix_families: true, ..Addresses::new(true) }
     }
 
     /// A target that is due before the next name is resolved.
@@ -66,7 +72,7 @@ impl Addresses {
         let (ipv4_first, random) = (addresses.first().is_some_and(SocketAddr::is_ipv4), RandomState::new());
         addresses.sort_by_key(|&address| {
             (
-                address.is_ipv4() != ipv4_first,
+                address.is_ipv4() != ipv4_first && !self.mix_families,
                 Some(address) == self.lost,
                 self.shuffle.then(|| random.hash_one(address)),
             )
@@ -91,13 +97,27 @@ impl Addresses {
 
     /// Starts a new round after a working connection to `target` has ended.
     pub fn restart(&mut self, target: &Target, preferred: Option<Target>) {
-        *self = Addresses { lost: target.address, preferred, ..Addresses::new(self.shuffle) };
+        *self = Addresses { lost: target.address, preferred, deferred: VecDeque::new(), ..*self };
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_a_full_shuffle_mixes_the_address_families() {
+        let all = ["127.0.0.1:1", "127.0.0.2:1", "127.0.0.3:1", "[::1]:1"].map(|text| text.parse().unwrap());
+        let distinct_firsts = |mut addresses: Addresses| {
+            let firsts = (0..500).map(|_| {
+                let first = addresses.begin(&("zk".into(), 1), all.into());
+                addresses.restart(&first, None);
+                first.address
+            });
+            std::collections::BTreeSet::from_iter(firsts.skip(1)).len()
+        };
+        assert_eq!([Addresses::new(true), Addresses::fully_shuffled()].map(distinct_firsts), [3, 4]);
+    }
 
     #[test]
     fn a_refusal_moves_on_to_the_next_address_and_a_timeout_to_the_next_name() {

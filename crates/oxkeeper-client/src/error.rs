@@ -71,6 +71,9 @@ pub enum ClientError {
         "{path} holds {bytes} bytes, but a counter is a big-endian integer of {expected} bytes; check the path, or reset the node"
     )]
     CorruptCounter { path: String, bytes: usize, expected: usize },
+    /// The connection was lost, and the client is configured not to restore watches.
+    #[error("the watch on {path} ended with its connection, because watches are not restored; set it again")]
+    WatchLost { path: String },
 }
 
 impl ClientError {

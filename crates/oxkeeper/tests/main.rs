@@ -20,6 +20,7 @@ mod linearizable;
 mod local_sessions;
 mod login;
 mod observer_masters;
+mod peer_dns;
 mod pictures;
 mod processes;
 mod queues;
@@ -41,6 +42,7 @@ mod shell_window;
 mod stored_data;
 mod tls;
 mod traps;
+mod watch_reset;
 
 #[test]
 fn every_test_file_is_a_module() {

@@ -130,3 +130,28 @@ async fn dns_says_where_a_service_is() {
     let error = builder.connect("dns-srv://other.example.org").await.unwrap_err();
     assert!(error.to_string().contains("dns-srv://other.example.org: "), "{error}");
 }
+
+#[tokio::test]
+async fn a_refreshed_list_applies_at_the_next_reconnect() {
+    let (_scratch, server) = single("services-refresh", "");
+    let ([first, retired, added], registry) = ([(); 3].map(|()| Gate::to(server.port)), Registry::default());
+    registry.say(&[(first.port(), 1), (retired.port(), 2)]);
+    let builder = Client::builder().srv_lookup(registry.clone()).srv_refresh(Duration::from_millis(5));
+    let client = builder.connect("dns-srv://zk.test").await.unwrap();
+    let wait_until = async |done: &dyn Fn() -> bool| {
+        while !done() {
+            tokio::time::sleep(Duration::from_millis(5)).await;
+        }
+    };
+    registry.say(&[(added.port(), 1)]);
+    registry.asked.lock().unwrap().clear();
+    soon("refresh", wait_until(&|| registry.asked.lock().unwrap().len() >= 2)).await;
+    assert_eq!(added.connections(), 0);
+    let mut states = client.state();
+    first.cut();
+    until(&mut states, SessionState::Disconnected).await;
+    until(&mut states, SessionState::Connected).await;
+    assert_eq!((retired.connections(), added.connections()), (0, 1));
+    client.close().await.unwrap();
+    soon("end of the refresh task", wait_until(&|| Arc::strong_count(&registry.asked) == 1)).await;
+}

@@ -66,6 +66,11 @@ async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
             Some(Watched::Gap) => shell.printer.row("Gap: events may have been missed while disconnected", || {
                 Fields::new().with("event", "Gap").with("path", path.as_str())
             }),
+            None if !client.current_state().is_final() => {
+                return Err(Failure::new(
+                    "the watch ended with its connection, because zookeeper.disableAutoWatchReset is set",
+                ));
+            }
             None => return Err(Failure::new("the watch stopped because the session ended; connect again")),
         }
         shell.printer.flush();

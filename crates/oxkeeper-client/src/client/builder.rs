@@ -41,6 +41,9 @@ pub struct Builder {
     read_only: bool,
     impatient: bool,
     in_order: bool,
+    shuffle_dns_response: bool,
+    restore_watches: bool,
+    srv_refresh: Duration,
     request_bytes_max: usize,
     auth: Vec<(String, Vec<u8>)>,
     resume: Option<(SessionId, Password)>,
@@ -59,6 +62,9 @@ impl Default for Builder {
             read_only: false,
             impatient: false,
             in_order: false,
+            shuffle_dns_response: false,
+            restore_watches: true,
+            srv_refresh: Duration::from_secs(60),
             request_bytes_max: REQUEST_BYTES_MAX,
             auth: Vec::new(),
             resume: None,
@@ -102,6 +108,23 @@ impl Builder {
     /// Tries the servers in connect string order instead of shuffling them.
     pub fn in_order(mut self) -> Builder {
         self.in_order = true;
+        self
+    }
+    /// Shuffles a host name's IPv4 and IPv6 addresses together (default: the resolver's preferred family comes first).
+    pub fn shuffle_dns_response(mut self, shuffle: bool) -> Builder {
+        self.shuffle_dns_response = shuffle;
+        self
+    }
+    /// Sets whether watches survive a reconnect (default: true). `false` is ZooKeeper's `disableAutoWatchReset`: when the
+    /// connection is lost, one-shot watches fail with [`ClientError::WatchLost`] and watch streams end. Recipes need the default.
+    pub fn restore_watches(mut self, restore: bool) -> Builder {
+        self.restore_watches = restore;
+        self
+    }
+    /// Sets how often `dns-srv://NAME` is resolved in the background (default: 60 s; zero: never). A new list applies from the
+    /// next reconnect. The name is also resolved whenever all known servers have failed.
+    pub fn srv_refresh(mut self, interval: Duration) -> Builder {
+        self.srv_refresh = interval;
         self
     }
     /// Sets the maximum request size (default: 1,048,575 bytes). It should match the servers' `jute.maxbuffer`.
@@ -180,11 +203,12 @@ impl Builder {
             resume: self.resume,
             request_bytes_max: self.request_bytes_max,
         });
-        let session = match &self.sasl {
+        let mut session = match &self.sasl {
             Some(mechanism) => session.with_sasl(mechanism()),
             None => session,
         };
-        let source = Source::new(&servers.servers, self.in_order, self.srv_lookup);
+        session.restores_watches = self.restore_watches;
+        let source = Source::new(&servers.servers, self.in_order, self.srv_lookup, self.srv_refresh);
         let shared = Arc::new(Shared::new(session, servers.servers.to_string(), self.request_timeout, self.impatient));
         for (scheme, data) in &self.auth {
             shared.submit_silently(call::auth(scheme, data).request);
@@ -193,7 +217,7 @@ impl Builder {
         runtime.spawn(connection::run(
             shared.clone(),
             source,
-            Addresses::new(!self.in_order),
+            if self.shuffle_dns_response { Addresses::fully_shuffled() } else { Addresses::new(!self.in_order) },
             self.transport,
             self.login,
         ));

@@ -207,6 +207,12 @@ impl Registry {
     pub fn end(&mut self) {
         self.one_shots.clear();
         self.wanted.clear();
+        self.drop_watches();
+    }
+
+    /// Ends the registered watches. The counts stay, since handles and unsent requests still refer to them.
+    pub fn drop_watches(&mut self) {
+        self.one_shots.values_mut().for_each(|one_shots| one_shots.set.clear());
         self.streams.drain().flat_map(|(_, list)| list).for_each(|(_, mailbox)| mailbox.close());
     }
 }

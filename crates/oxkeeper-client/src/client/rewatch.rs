@@ -107,7 +107,7 @@ impl Rewatch {
                     fired = listed => fired,
                     _ = stream.changed() => return,
                 };
-                let Ok(event) = fired else { return };
+                let Ok(event) = fired else { return self.mailbox.close() };
                 let next = loop {
                     match self.look().await {
                         Err(error) if error.is_of_the_connection() => {}

@@ -285,6 +285,8 @@ impl Inner {
                     self.states.drain(..).for_each(|mailbox| mailbox.close());
                     self.events.drain(..).for_each(|mailbox| mailbox.close());
                     self.registry.end();
+                } else if state == SessionState::Disconnected && !self.session.restores_watches {
+                    self.registry.drop_watches();
                 }
             }
         }

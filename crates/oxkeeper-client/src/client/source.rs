@@ -1,20 +1,26 @@
-//! Where to connect next, for the task of a client: a list of servers that stands, or the servers of a service, which are asked for again
-//! when none of those that are known could be reached.
+//! Chooses the next server from a fixed list or from SRV records, which are resolved periodically and when all servers have failed.
 
 use super::connection::Server;
 use super::srv::{SrvLookup, SrvRecord};
 use crate::core::hosts::{Hosts, Servers};
+use std::collections::BTreeSet;
 use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::sync::watch;
 use tokio::time::timeout;
+
+const REFRESH_TIMEOUT: Duration = Duration::from_secs(30);
 
 pub struct Source {
     /// `None` before a service has been found for the first time.
     hosts: Option<Hosts>,
     service: Option<Service>,
+    /// Results of the background lookups, which end when this is dropped.
+    refreshed: watch::Receiver<Vec<Server>>,
 }
 
+#[derive(Clone)]
 struct Service {
     name: String,
     lookup: Arc<dyn SrvLookup>,
@@ -22,11 +28,16 @@ struct Service {
 }
 
 impl Source {
-    pub fn new(servers: &Servers, in_order: bool, lookup: Arc<dyn SrvLookup>) -> Source {
+    pub fn new(servers: &Servers, in_order: bool, lookup: Arc<dyn SrvLookup>, refresh: Duration) -> Source {
+        let (sender, refreshed) = watch::channel(Vec::new());
         match servers {
-            Servers::Hosts(list) => Source { hosts: Some(hosts(list.clone(), in_order)), service: None },
+            Servers::Hosts(list) => Source { hosts: Some(hosts(list.clone(), in_order)), service: None, refreshed },
             Servers::Srv(name) => {
-                Source { hosts: None, service: Some(Service { name: name.clone(), lookup, in_order }) }
+                let service = Service { name: name.clone(), lookup, in_order };
+                if !refresh.is_zero() {
+                    tokio::spawn(service.clone().refresh(refresh, sender));
+                }
+                Source { hosts: None, service: Some(service), refreshed }
             }
         }
     }
@@ -34,6 +45,13 @@ impl Source {
     /// The server to try, and how many milliseconds to wait first. `Err` says why none is known; `limit` is how long a service may take
     /// to be found.
     pub async fn next(&mut self, limit: Duration) -> Result<(Server, i64), String> {
+        if let (Some(hosts), Ok(true)) = (&mut self.hosts, self.refreshed.has_changed()) {
+            let found = self.refreshed.borrow_and_update();
+            // An unchanged list must not restart the round.
+            if BTreeSet::from_iter(found.iter()) != BTreeSet::from_iter(hosts.all()) {
+                hosts.replace(found.clone());
+            }
+        }
         let due = self.service.as_ref().filter(|_| self.hosts.as_ref().is_none_or(Hosts::is_between_rounds));
         if let Some(service) = due {
             match service.find(limit).await {
@@ -61,6 +79,15 @@ impl Source {
 }
 
 impl Service {
+    /// Runs as its own task, so that a slow resolver does not delay a reconnect.
+    async fn refresh(self, interval: Duration, results: watch::Sender<Vec<Server>>) {
+        while timeout(interval, results.closed()).await.is_err() {
+            if let Ok(found) = self.find(REFRESH_TIMEOUT).await {
+                results.send_replace(found);
+            }
+        }
+    }
+
     /// At least one, those with the lowest priority number first, and among the same at random. Weights are not looked at, as they are not
     /// by Java's client (`DnsSrvHostProvider`), which takes all alike.
     async fn find(&self, limit: Duration) -> Result<Vec<Server>, String> {

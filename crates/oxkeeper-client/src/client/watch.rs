@@ -42,7 +42,8 @@ impl Future for OneShotWatch {
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context) -> Poll<Self::Output> {
         Pin::new(&mut self.fired).poll(cx).map(|fired| match fired {
             Ok(event) => Ok(localised(&self.client.chroot, event)),
-            Err(_) => Err(self.client.end_reason()),
+            Err(_) if self.client.current_state().is_final() => Err(self.client.end_reason()),
+            Err(_) => Err(ClientError::WatchLost { path: local(&self.client.chroot, self.path.clone()) }),
         })
     }
 }

@@ -81,6 +81,8 @@ pub struct Session {
     /// Credentials, sent again on every new connection: scheme and packet body.
     credentials: Vec<(String, Vec<u8>)>,
     watches: Watches,
+    /// If not, a lost connection removes all watches.
+    pub(crate) restores_watches: bool,
     sasl: Option<Mechanism>,
     exchange: Option<Exchange>,
     /// The scheme that the server has not taken, and why, for messages.
@@ -122,6 +124,7 @@ impl Session {
             set_watches: VecDeque::new(),
             credentials: Vec::new(),
             watches: Watches::default(),
+            restores_watches: true,
             sasl: None,
             exchange: None,
             refused: String::new(),
@@ -244,6 +247,9 @@ impl Session {
         } else if !self.state.is_final() && self.state != SessionState::Disconnected {
             let was_connected = self.state.is_connected();
             self.state = SessionState::Disconnected;
+            if !self.restores_watches {
+                self.watches = Watches::default();
+            }
             if was_connected {
                 self.outcomes.push(Outcome::Event(Event::State(SessionState::Disconnected)));
             }
