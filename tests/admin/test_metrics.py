@@ -12,6 +12,7 @@ NAME_STYLE = re.compile(r'should have "_total" suffix|should not have "_count" s
 
 def test_promtool_objects_only_to_zookeepers_names(scope):
     inherited = {line.split()[0] for line in RECORDED.read_text().splitlines()}
+    inherited |= {"ttl_node_created_count", "ttl_node_deleted_count"}  # From ZooKeeper 3.10.
     servers = start_all(ensemble(scope, 2, "sslQuorum=true", stores(certificate(scope, "member"))))
     for number, server in enumerate(servers):
         server.client().create(f'/{number} "quoted" \\ {{é}}')

@@ -57,6 +57,8 @@ pub fn shape(word: &str, answer: &str) -> BTreeSet<String> {
 fn line_shape(word: &str, line: &str) -> Option<String> {
     let keyed = |separator: char| line.split_once(separator).filter(|(key, _)| !is_java_only(word, key));
     match word {
+        // Added in ZooKeeper 3.10.
+        "mntr" if line.starts_with("zk_ttl_node_") => None,
         "mntr" => {
             let (key, value) = keyed('\t')?;
             let form = match value.parse::<f64>() {

@@ -43,7 +43,7 @@ pub enum Place {
 pub enum Status {
     /// The server obeys it.
     Used,
-    /// It means something, but the server does not obey it yet: one warning at the start names all that are set.
+    /// Not implemented. No key has this status.
     NotYet,
     /// It tunes the reference's Java machine and has no meaning here: accepted in silence.
     JvmOnly,
@@ -220,10 +220,6 @@ impl OptionDef {
         }
     }
 
-    pub(crate) const fn not_yet(mut self) -> OptionDef {
-        self.status = Status::NotYet;
-        self
-    }
     pub(crate) const fn jvm(mut self) -> OptionDef {
         self.status = Status::JvmOnly;
         self

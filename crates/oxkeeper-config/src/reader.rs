@@ -10,7 +10,7 @@ use std::path::PathBuf;
 use oxkeeper_types::ensemble::HostPort;
 
 use crate::lint::syntax_hint;
-use crate::options::{self, Kind, OptionDef, Outside, Place, Status};
+use crate::options::{self, Kind, OptionDef, Outside, Place};
 use crate::report::{ConfigError, Warning};
 use crate::sources::{Found, Sources};
 
@@ -235,13 +235,13 @@ impl Reader {
         Ok(())
     }
 
-    /// One warning for each key that nothing knows, one for all that are known but not obeyed yet.
+    /// One warning for each key that nothing knows, one for all that name a Java class.
     pub fn warn_of_keys(&mut self) {
-        let mut not_yet = Vec::new();
+        let mut classes = Vec::new();
         let mut warnings = Vec::new();
         for entry in &self.sources.entries {
             match options::find(&entry.key) {
-                Some(row) if is_without_effect(row, &entry.value) => not_yet.push(entry.key.clone()),
+                Some(row) if needs_java(row, &entry.value) => classes.push(entry.key.clone()),
                 Some(_) => {}
                 None => warnings.push(unknown(&self.sources.found(entry), &entry.key)),
             }
@@ -249,28 +249,22 @@ impl Reader {
         for name in self.sources.properties.keys() {
             let Some(found) = self.sources.property(name) else { continue };
             match options::find_property(name) {
-                Some(row) if is_without_effect(row, &found.value) => not_yet.push(found.key),
+                Some(row) if needs_java(row, &found.value) => classes.push(found.key),
                 Some(_) => {}
                 None if name.starts_with("zookeeper.") => warnings.push(unknown_property(name, &found)),
                 None => {}
             }
         }
         self.warnings.extend(warnings);
-        if !not_yet.is_empty() {
-            not_yet.sort();
-            self.warn_all(format!("not supported yet and ignored: {}", not_yet.join(", ")));
+        if !classes.is_empty() {
+            classes.sort();
+            self.warn_all(format!("ignored, because Java classes cannot be loaded: {}", classes.join(", ")));
         }
     }
 }
 
-/// Whether the server does not obey a key, or not with this value.
-fn is_without_effect(row: &OptionDef, value: &str) -> bool {
-    let class = value.rsplit('.').next().unwrap_or_default();
-    match row.name {
-        "metricsProvider.className" => class == "NullMetricsProvider",
-        "authProvider.*" => !BUILT_IN_PROVIDERS.contains(&class),
-        _ => row.status == Status::NotYet,
-    }
+fn needs_java(row: &OptionDef, value: &str) -> bool {
+    row.name == "authProvider.*" && !BUILT_IN_PROVIDERS.contains(&value.rsplit('.').next().unwrap_or_default())
 }
 
 /// ZooKeeper's provider classes that have a built-in implementation.

@@ -15,6 +15,7 @@
 
 pub mod audit;
 pub mod auth;
+pub mod distribution;
 mod eager;
 mod ensemble;
 mod forward;

@@ -2,6 +2,7 @@
 //!
 //! Whoever serves a request adds to a set of its own; the edge adds the sets up.
 
+use crate::distribution::Distribution;
 use hashbrown::HashMap;
 use oxkeeper_proto::txn::Txn;
 use oxkeeper_tree::Applied;
@@ -39,7 +40,7 @@ impl NamespaceFigures {
 /// Figures by namespace. Holds [`NAMESPACES_MAX`] of them; what comes later is not counted.
 #[derive(Clone, Debug, Default)]
 pub struct Namespaces {
-    figures: HashMap<Box<str>, NamespaceFigures, foldhash::fast::FixedState>,
+    figures: HashMap<Box<str>, (NamespaceFigures, Distribution), foldhash::fast::FixedState>,
 }
 
 impl Namespaces {
@@ -68,18 +69,25 @@ impl Namespaces {
     fn add(&mut self, path: &str, bytes: usize) {
         let Some(namespace) = path::top_namespace(path) else { return };
         let value = (path::utf16_length(path) + bytes) as u64;
-        if let Some(figures) = self.figures.get_mut(namespace) {
+        if let Some((figures, sizes)) = self.figures.get_mut(namespace) {
+            sizes.add(value);
             figures.add(value);
         } else if self.figures.len() < NAMESPACES_MAX && namespace.len() <= NAME_BYTES_MAX {
-            let mut figures = NamespaceFigures::NONE;
+            let (mut figures, mut sizes) = (NamespaceFigures::NONE, Distribution::default());
+            sizes.add(value);
             figures.add(value);
-            self.figures.insert(namespace.into(), figures);
+            self.figures.insert(namespace.into(), (figures, sizes));
         }
     }
 
     /// In no order.
     pub fn iter(&self) -> impl Iterator<Item = (&str, &NamespaceFigures)> {
-        self.figures.iter().map(|(name, figures)| (&**name, figures))
+        self.figures.iter().map(|(name, (figures, _))| (&**name, figures))
+    }
+
+    /// The distribution of sizes in one namespace.
+    pub fn sizes(&self, namespace: &str) -> Option<&Distribution> {
+        self.figures.get(namespace).map(|(_, sizes)| sizes)
     }
 }
 

@@ -7,7 +7,6 @@ use crate::audit::{self, Asked};
 use crate::auth::password::SessionIds;
 use crate::ensemble::Ensemble;
 use crate::input::{Input, Now, Submitted};
-use crate::namespaces::Namespaces;
 use crate::options::Options;
 use crate::output::{CloseReason, Control, Mode, Outputs};
 use crate::pipeline::flight::{ClientSync, Due, Flight, Origin, Proposed};
@@ -15,7 +14,7 @@ use crate::pipeline::prep::{Prep, PrepRequest, Prepared};
 use crate::pipeline::reply::write_reply;
 use crate::pipeline::snapshot_policy::SnapshotPolicy;
 use crate::reaper::Reaper;
-use crate::report::{Counters, DigestMismatch, Report};
+use crate::report::{Counters, DigestMismatch, Report, WriteStats};
 use crate::session::{LocalSessions, Speaker, Tracker, connect};
 use crate::state::State;
 use crate::transfer::Transfer;
@@ -48,7 +47,7 @@ pub struct Replica {
     pub(crate) snapshots: Snapshots,
     pub(crate) counters: Counters,
     /// Bytes written by first-level node.
-    writes: Namespaces,
+    writes: WriteStats,
     /// `None` on a standalone server.
     pub(crate) ensemble: Option<Ensemble>,
     pub(crate) transfer: Transfer,
@@ -100,7 +99,7 @@ impl Replica {
             reaper: Reaper::new(&options, now.monotonic),
             snapshots: Snapshots { policy, due, writing: None, finished: Vec::new(), last: None },
             counters: Counters::default(),
-            writes: Namespaces::default(),
+            writes: WriteStats::default(),
             changes: Vec::new(),
             encoded: Vec::new(),
             options,
@@ -213,8 +212,11 @@ impl Replica {
             last_snapshot: self.snapshots.last,
             mode: self.mode,
             zab: self.zab_report(),
-            writes: Report::sorted(&self.writes),
+            writes: Report::sorted(&self.writes.namespaces),
         }
+    }
+    pub fn write_stats(&self) -> &WriteStats {
+        &self.writes
     }
     /// How consensus stands; `None` on a standalone server.
     pub fn zab_report(&self) -> Option<ZabReport> {
@@ -418,7 +420,7 @@ impl Replica {
     /// Applies one committed transaction; its events come out before its reply.
     fn apply(&mut self, state: &mut State, watches: &mut WatchTable, now: Now, proposed: Proposed, out: &mut Outputs) {
         let Proposed { prepared, origin } = proposed;
-        let header = prepared.entry.header;
+        let (header, ttl_before) = (prepared.entry.header, state.tree.ttl_turnover());
         self.changes.clear();
         let mut applied = state.tree.apply_hinted(&prepared.entry, &prepared.content_crcs, &mut self.changes);
         if let DigestCheck::Mismatch { expected, actual } = applied.digest {
@@ -433,7 +435,10 @@ impl Replica {
         if self.local.is_enabled() {
             self.local.applied(&header, &mut applied, now);
         }
-        self.writes.wrote(&prepared.entry.txn, &applied);
+        self.writes.namespaces.wrote(&prepared.entry.txn, &applied);
+        let (ttl_added, ttl_removed) = state.tree.ttl_turnover();
+        self.writes.ttl_nodes_created += ttl_added - ttl_before.0;
+        self.writes.ttl_nodes_deleted += ttl_removed - ttl_before.1;
         if self.options.audit && applied.op == OpCode::CloseSession {
             audit::session_ended(header.session, &applied.deleted_ephemerals, &mut out.audited);
         }

@@ -55,6 +55,15 @@ impl Report {
     }
 }
 
+/// Statistics of the transactions applied since start-up, in addition to those in [`Report`].
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct WriteStats {
+    pub namespaces: Namespaces,
+    pub ttl_nodes_created: u64,
+    pub ttl_nodes_deleted: u64,
+}
+
 /// A write went beyond a limit of its quota: refused where the limit is a hard one.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct QuotaExceeded {

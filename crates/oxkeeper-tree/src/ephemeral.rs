@@ -27,6 +27,7 @@ pub(crate) struct Owned {
     sessions: BTreeMap<SessionId, OwnerList>,
     containers: OwnerList,
     ttl_nodes: OwnerList,
+    ttl_nodes_removed: u64,
     ephemerals: usize,
 }
 
@@ -80,6 +81,7 @@ impl Tree {
             list.last = prev;
         }
         let is_empty = list.len == 0;
+        self.owned.ttl_nodes_removed += u64::from(matches!(owner, Owner::Ttl { .. }));
         if let Owner::Session(session) = owner {
             self.owned.ephemerals -= 1;
             if is_empty {
@@ -105,6 +107,13 @@ impl Tree {
     }
     pub(crate) fn ttl_ids(&self) -> impl Iterator<Item = NodeId> + '_ {
         self.walk(self.owned.ttl_nodes)
+    }
+
+    /// How many TTL nodes were ever added to this tree, including by loading it, and how many were removed.
+    #[inline]
+    pub fn ttl_turnover(&self) -> (u64, u64) {
+        let removed = self.owned.ttl_nodes_removed;
+        (self.owned.ttl_nodes.len as u64 + removed, removed)
     }
 
     /// How many ephemeral nodes there are.

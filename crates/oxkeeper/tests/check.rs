@@ -95,13 +95,13 @@ fn warns_if_other_hosts_can_reach_snapshot_and_restore() {
 #[test]
 fn names_ignored_settings_and_flags_but_no_values() {
     let scratch = Scratch::new("check-flags");
-    let config = scratch.config("tickTme=1\nrequest_throttler.shutdownTimeout=1\n");
+    let config = scratch.config("tickTme=1\nauthProvider.1=com.x.Custom\n");
     fs::write(scratch.0.join("java.env"), "exit 1").unwrap();
     let report = Report::of(
         Command::new(BINARY).env("SERVER_JVMFLAGS", "-Xmx1g -Djute.maxbuffer=2000000 -Dagent.token=hunter2"),
         &config,
     );
-    report.expect("warn config", "tickTme").expect("warn config", "request_throttler.shutdownTimeout");
+    report.expect("warn config", "tickTme").expect("warn config", "authProvider.1");
     report.expect("warn jvm", "-Xmx1g -Dagent.token").expect("warn jvm", "java.env");
     assert!(!report.rows.concat().contains("hunter2"));
 }
@@ -215,4 +215,28 @@ fn the_jvm_trust_store_serves_the_quorum_ports_only() {
     let check = |id| Report::of(Command::new(BINARY).current_dir(dir).env("JVMFLAGS", flags), &trio.config(id));
     check(1).expect("ok tls", "stores load");
     check(2).expect("fail tls", "ssl.trustStore.location is not set");
+}
+
+#[test]
+fn reports_the_oracle_of_two_voters() {
+    let mut pair = Trio::new("check-oracle", |id, text, trio| {
+        let members = [1, 2].map(|n| format!("server.{n}={};127.0.0.1:{}\n", trio.member(n), trio.port(n))).concat();
+        let oracle = trio.dir().join(format!("oracle{id}"));
+        format!("{}{members}oraclePath={}\n", text.split_once("server.1=").unwrap().0, oracle.display())
+    });
+    (1..=2).for_each(|id| pair.start_again(id));
+    pair.wait_for_leader(2);
+    let (config, oracle) = (pair.config(1), pair.dir().join("oracle1"));
+    check(&config).expect("warn ensemble", "this server cannot serve alone");
+    for (content, status, text) in [
+        ("0\n", "ok ensemble", "oracle1 does not authorise this server"),
+        ("true", "warn ensemble", "must be 0 or 1"),
+        ("\u{feff}1", "warn ensemble", "byte order mark"),
+        ("1\r\n", "ok ensemble", "oracle1 authorises this server"),
+    ] {
+        fs::write(&oracle, content).unwrap();
+        check(&config).expect(status, text).expect("warn ensemble", "only if its oracle authorises it");
+    }
+    pair.kill(2);
+    check(&config).expect("fail ensemble", "quorum");
 }

@@ -185,3 +185,20 @@ mod sockets {
         }
     }
 }
+
+#[test]
+fn the_null_provider_leaves_only_the_version_and_state_in_mntr() {
+    let null = "metricsProvider.className=org.apache.zookeeper.metrics.impl.NullMetricsProvider\n";
+    let names = |port| {
+        let text = ask(port, "mntr");
+        let mut names = Vec::from_iter(text.lines().filter_map(|line| line.split('\t').next()));
+        names.sort_unstable();
+        names.join(" ")
+    };
+    let (_scratch, server) = crate::processes::gate::single("null-metrics", null);
+    assert_eq!(names(server.port), "zk_server_state zk_version");
+    let mut trio = Trio::new("null-metrics", |_, text, _| text + null);
+    (1..=2).for_each(|id| trio.start_again(id));
+    trio.wait_for_leader(2);
+    (1..=2).for_each(|id| assert_eq!(names(trio.port(id)), "zk_peer_state zk_server_state zk_version"));
+}

@@ -62,7 +62,8 @@ pub(super) const ROWS: &[OptionDef] = &[
         "metricsProvider.className",
         text(METRICS_DEFAULT),
         "Class name of the metrics provider. PrometheusMetricsProvider opens metricsProvider.httpPort. \
-         Difference: NullMetricsProvider has no effect; custom classes are refused.",
+         NullMetricsProvider limits `mntr` and `monitor` to the version and state. \
+         Difference: Custom classes are refused.",
     ),
     z(
         "metricsProvider.httpPort",

@@ -86,7 +86,12 @@ pub(super) const ROWS: &[OptionDef] = &[
     g("request_throttle_drop_stale", flag(true), "Drop stalled requests that have become stale."),
     g("request_stale_latency_check", flag(false), "A request is stale once its session's timeout has passed."),
     g("request_stale_connection_check", flag(true), "A request is stale once its connection is closed."),
-    g("request_throttler.shutdownTimeout", int(Unit::Ms, 0, 10_000), "Time to drain requests at shutdown.").not_yet(),
+    g(
+        "request_throttler.shutdownTimeout",
+        int(Unit::Ms, 0, 10_000),
+        "Shutdown timeout of the throttler thread, once client connections are closed.",
+    )
+    .jvm(),
     g(
         "throttled_op_wait_time",
         int(Unit::Ms, MIN_INT, 0),

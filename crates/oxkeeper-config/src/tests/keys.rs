@@ -29,13 +29,12 @@ fn unknown_keys_are_warned_of_with_the_nearest_name() {
 
 #[test]
 fn keys_without_effect_yet_are_named_in_one_warning_and_java_ones_in_none() {
-    let mut inputs = inputs(&base(
-        "metricsProvider.className=NullMetricsProvider\nnio.numWorkerThreads=4\nsasl.client=false\njmx.log4j.disable=true",
-    ));
-    inputs.jvmflags = "-Dzookeeper.request_throttler.shutdownTimeout=1".to_string();
+    let mut inputs =
+        inputs(&base("authProvider.1=com.x.One\nnio.numWorkerThreads=4\nsasl.client=false\njmx.log4j.disable=true"));
+    inputs.jvmflags = "-Dzookeeper.authProvider.2=com.x.Two".to_string();
     assert_eq!(
         warnings(&Config::load(&inputs, &mut reading(&[])).unwrap()),
-        ["not supported yet and ignored: -Dzookeeper.request_throttler.shutdownTimeout, metricsProvider.className"]
+        ["ignored, because Java classes cannot be loaded: -Dzookeeper.authProvider.2, authProvider.1"]
     );
 }
 
@@ -53,32 +52,24 @@ fn some_value(row: &OptionDef) -> String {
     }
 }
 
-/// In the order of the alphabet.
-const WITHOUT_EFFECT_YET: &str = "request_throttler.shutdownTimeout";
-
-/// The table, this list and the warning agree: whoever builds a feature takes its keys off the list.
 #[test]
-fn all_keys_without_effect_yet_are_listed_here_and_each_is_named_when_it_is_set() {
-    let in_table: BTreeSet<&str> =
-        options::all().filter(|row| row.status == Status::NotYet).map(|row| row.name).collect();
-    let listed: Vec<&str> = WITHOUT_EFFECT_YET.split_whitespace().collect();
-    assert_eq!(in_table.iter().copied().collect::<Vec<_>>(), listed);
+fn no_key_is_left_unimplemented() {
+    assert!(options::all().all(|row| row.status != Status::NotYet));
     for row in options::all() {
         let key = row.name.replace('*', "x1");
         let port = if key == "secureClientPortAddress" { "secureClientPort=2281\n" } else { "" };
         let config = match load_with(&base(&format!("{port}{key}={}", some_value(row))), &[]) {
             Ok(config) => config,
             // Keys of ensembles need others beside them, and some of a Java machine may not stand in the file.
-            Err(_) if row.status != Status::NotYet => continue,
-            Err(error) => panic!("{key}={}: {error}", some_value(row)),
+            Err(_) => continue,
         };
         let keys = warnings(&config)
             .iter()
-            .find_map(|w| w.strip_prefix("not supported yet and ignored: ").map(str::to_owned))
+            .find_map(|w| w.strip_prefix("ignored, because Java classes cannot be loaded: ").map(str::to_owned))
             .unwrap_or_default();
         let named = keys.split(", ").any(|named| named == key);
         let by_value = row.name == "authProvider.*";
-        assert_eq!(named, row.status == Status::NotYet || by_value, "{key}={}", some_value(row));
+        assert_eq!(named, by_value, "{key}={}", some_value(row));
     }
 }
 
@@ -94,7 +85,7 @@ const ACCEPTED_IN_SILENCE: &str = "\
     kerberos.minReLoginTimeMs kinit ssl.sslProvider \
     metricsProvider.exportJvmInfo metricsProvider.numWorkerThreads metricsProvider.maxQueueSize \
     metricsProvider.workerShutdownTimeoutMs jmx.log4j.disable jmx.log4j.mbean \
-    test.allowDiscontinuousProposals controllerPort";
+    test.allowDiscontinuousProposals controllerPort request_throttler.shutdownTimeout";
 
 #[test]
 fn each_key_of_a_java_machine_is_accepted_in_silence_wherever_it_stands() {
@@ -114,13 +105,15 @@ fn each_key_of_a_java_machine_is_accepted_in_silence_wherever_it_stands() {
 
 #[test]
 fn some_values_are_without_effect_where_others_are_obeyed() {
-    let named = |line: &str| warnings(&load(line)).iter().any(|w| w.starts_with("not supported yet"));
+    let named = |line: &str| {
+        warnings(&load(line)).iter().any(|w| w.starts_with("ignored, because Java classes cannot be loaded"))
+    };
     let class = |name: &str| format!("org.apache.zookeeper.server.auth.{name}");
     assert!(!named(&format!("authProvider.1={}", class("DigestAuthenticationProvider"))));
     assert!(!named(&format!("authProvider.1={}", class("SASLAuthenticationProvider"))));
     assert!(named(&format!("authProvider.1={}", class("KeyAuthenticationProvider"))));
     assert!(!named(&format!("authProvider.x509={}", class("X509AuthenticationProvider"))));
-    assert!(named("metricsProvider.className=NullMetricsProvider"));
+    assert!(!named("metricsProvider.className=NullMetricsProvider"));
     assert!(!named("metricsProvider.className=org.apache.zookeeper.metrics.prometheus.PrometheusMetricsProvider"));
     assert!(!named("metricsProvider.className=org.apache.zookeeper.metrics.impl.DefaultMetricsProvider"));
     assert!(!named("admin.enableServer=true") && !named("admin.enableServer=false"));
@@ -144,7 +137,11 @@ fn every_key_that_is_said_to_be_used_is_read() {
     }
     for name in &reader.asked {
         let status = options::all().find(|row| row.name == *name).unwrap().status;
-        assert!(matches!(status, Status::Used | Status::NotYet), "{name} is {status:?} but is read");
+        // `Config` has a public field for this one.
+        assert!(
+            status == Status::Used || *name == "request_throttler.shutdownTimeout",
+            "{name} is {status:?} but is read"
+        );
     }
 }
 

@@ -1,6 +1,6 @@
 //! What a configuration file leads to: values, warnings and errors, word for word.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
 

@@ -87,11 +87,8 @@ fn metrics_providers_go_by_their_class_names() {
     );
     assert_eq!(
         warnings(&load(&wrong.replace("Prometheus", "Null"))),
-        [
-            "not supported yet and ignored: metricsProvider.className",
-            "zoo.cfg:2: metricsProvider.httpPort=x: expected a whole number (a port) from -1 to 65535; ignored because \
-          NullMetricsProvider has no port"
-        ]
+        ["zoo.cfg:2: metricsProvider.httpPort=x: expected a whole number (a port) from -1 to 65535; ignored because \
+          NullMetricsProvider has no port"]
     );
 }
 

@@ -7,12 +7,7 @@ const MARKER: &str = "<!-- Generated from here on: UPDATE_DOCS=1 cargo test -p o
 
 const DIFFERENCE: &str = " Difference: ";
 
-const WITHOUT_EFFECT: [(Status, &str, &str); 3] = [
-    (
-        Status::NotYet,
-        "Not supported yet",
-        "These keys have no effect, and a warning at start-up lists those that are set.",
-    ),
+const WITHOUT_EFFECT: [(Status, &str, &str); 2] = [
     (Status::JvmOnly, "Java internals", "These keys tune ZooKeeper's Java implementation. They are silently ignored."),
     (Status::ClientOnly, "Client settings", "These keys configure clients. The server silently ignores them."),
 ];

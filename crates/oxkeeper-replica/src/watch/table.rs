@@ -27,6 +27,8 @@ pub struct WatchTable {
     pub(super) counts: Counts,
     /// Two more with each change; marks the connections that have its event, see [`Conn::seen`].
     pub(super) round: u64,
+    /// Watchers triggered per change, by `ChangeKind`.
+    pub(super) fan_out: [crate::distribution::Distribution; 4],
 }
 
 /// An open connection.
@@ -109,6 +111,7 @@ impl WatchTable {
             recursive: Recursive::default(),
             counts: Counts::default(),
             round: 0,
+            fan_out: Default::default(),
         }
     }
 

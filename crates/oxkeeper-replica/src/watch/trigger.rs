@@ -10,6 +10,7 @@ use super::paths::PathId;
 use super::table::{Conn, WatchTable, open_conn};
 use super::watchers::Word;
 use crate::auth::AclMemo;
+use crate::distribution::Distribution;
 use crate::options::Options;
 use crate::output::{Delivery, Outputs};
 use oxkeeper_proto::client::{EventType, ReplyHeader, WatcherEvent, XID_EVENT};
@@ -128,7 +129,15 @@ impl WatchTable {
                 at = up;
             }
         }
+        for watchers in [event.data_watchers, event.child_watchers].into_iter().filter(|count| *count > 0) {
+            self.fan_out[change.kind as usize].add(watchers);
+        }
         event.count(change.kind, fired);
+    }
+
+    /// The distribution of the values that [`Woken`] adds up.
+    pub fn fan_out(&self, kind: ChangeKind) -> &Distribution {
+        &self.fan_out[kind as usize]
     }
 
     /// Wakes those who watch the very path of the change.

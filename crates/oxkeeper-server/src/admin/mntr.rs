@@ -4,7 +4,11 @@ use super::ServerInfo;
 use super::catalogue::{Format, Scrape, Value};
 use super::report::Reporter;
 use super::text::round_average;
+use oxkeeper_machine::sync::atomic::Ordering::Relaxed;
 use std::fmt;
+
+/// What ZooKeeper reports without its metrics provider (`dumpMonitorValues`).
+const WITH_NULL_PROVIDER: [&str; 4] = ["version", "server_state", "peer_state", "observer_master_id"];
 
 const QUANTILES: [(&str, f64); 4] = [("p50_", 0.5), ("p95_", 0.95), ("p99_", 0.99), ("p999_", 0.999)];
 
@@ -29,7 +33,8 @@ impl fmt::Display for Scalar {
 pub(crate) fn values(reporter: &Reporter, info: &ServerInfo) -> Option<Vec<(String, Scalar)>> {
     let scrape = Scrape::gather(reporter, info, Format::Mntr)?;
     let mut values = Vec::new();
-    for metric in scrape.reported() {
+    let is_null = reporter.metrics.admin.has_null_provider.load(Relaxed);
+    for metric in scrape.reported().filter(|metric| !is_null || WITH_NULL_PROVIDER.contains(&metric.name)) {
         metric.read(&scrape, |key, value| {
             let key = key.map(|key| format!("{key}_")).unwrap_or_default();
             flatten(value, |prefix, scalar| values.push(([prefix, &key, metric.name].concat(), scalar)));

@@ -90,13 +90,12 @@ fn set_number(series: &mut proto::Metric, metric: &Metric, number: f64) {
 }
 
 fn summary(total: &SummaryView, ranks: &[f64], recent: impl Fn(&SummaryView) -> SummaryView) -> proto::Summary {
-    let recent = (total.count > 0 && total.has_buckets()).then(|| recent(total));
+    let recent = (total.count > 0).then(|| recent(total));
     let quantile = |&rank: &f64| {
         let mut quantile = proto::Quantile::default();
         quantile.set_quantile(rank);
         quantile.set_value(match &recent {
             Some(recent) if recent.count > 0 => recent.quantile(rank) as f64,
-            None if total.count > 0 => total.average(),
             _ => f64::NAN,
         });
         quantile

@@ -144,6 +144,7 @@ impl<R: StateMachine + 'static> CoreLoop<R> {
                         self.probe.publish(peers);
                         *lock(&self.share.metrics.quorum.local_sessions) = self.replica.local_sessions();
                     }
+                    *lock(&self.share.metrics.pipeline.writes) = Arc::new(self.replica.write_stats());
                     // The requester may have timed out.
                     drop(to.send(self.replica.report()));
                 }

@@ -1,6 +1,6 @@
 //! The interface through which the core drives a [`Replica`], so that the simulator can wrap it.
 
-use oxkeeper_replica::report::Report;
+use oxkeeper_replica::report::{Report, WriteStats};
 use oxkeeper_replica::session::ExpiryBuckets;
 use oxkeeper_replica::transfer::{TransferError, TransferEvent, TransferGoal};
 use oxkeeper_replica::{Input, Now, Outputs, Replica, State, WatchTable};
@@ -16,6 +16,9 @@ pub trait StateMachine: Send {
     fn apply_committed(&mut self, state: &mut State, watches: &mut WatchTable, now: Now, out: &mut Outputs);
     fn next_deadline(&self) -> Millis;
     fn report(&self) -> Report;
+    fn write_stats(&self) -> WriteStats {
+        WriteStats::default()
+    }
     fn transfer_leadership(
         &mut self,
         _: Now,
@@ -53,6 +56,9 @@ impl StateMachine for Replica {
     }
     fn report(&self) -> Report {
         self.report()
+    }
+    fn write_stats(&self) -> WriteStats {
+        self.write_stats().clone()
     }
     fn transfer_leadership(
         &mut self,

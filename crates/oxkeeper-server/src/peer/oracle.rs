@@ -42,6 +42,9 @@ pub fn read_oracle(path: &Path) -> io::Result<bool> {
     match (std::fs::File::open(path)?.read(&mut first)?, &first) {
         (1, b"1") => Ok(true),
         (1, b"0") => Ok(false),
-        _ => Err(io::Error::new(io::ErrorKind::InvalidData, "the first byte must be 0 or 1")),
+        _ => Err(io::Error::new(
+            io::ErrorKind::InvalidData,
+            "the first byte must be 0 or 1, with no space or byte order mark before it",
+        )),
     }
 }

@@ -13,6 +13,7 @@ use std::io;
 pub struct Extensions {
     pub(crate) optional: OptionalFeatures,
     pub(crate) topology: Topology,
+    pub(crate) has_null_metrics: bool,
     pub(crate) peer_auth: PeerAuth,
     pub(crate) client_sasl: Option<ClientSasl>,
 }
@@ -22,6 +23,7 @@ impl Extensions {
         Ok(Extensions {
             optional: OptionalFeatures::from_config(config),
             topology: Topology::from_config(config),
+            has_null_metrics: config.metrics.provider == oxkeeper_config::MetricsProvider::Null,
             peer_auth: PeerAuth::from_config(config)?,
             client_sasl: ClientSasl::from_config(config)?,
         })

@@ -135,6 +135,9 @@ fn start_components<R: StateMachine + 'static>(
     let role = if ensemble.is_some() { Mode::Looking } else { Mode::Standalone };
     let context = Context::new(state, role, options, clock, disk, files, client_options.threads.max(1));
     context.metrics.recovered(took, replay_time, replayed);
+    if extensions.has_null_metrics {
+        context.metrics.use_null_provider();
+    }
 
     // Binding the peer ports may take retries. Until it succeeds, clients are refused instead of left waiting.
     let peer_ports =

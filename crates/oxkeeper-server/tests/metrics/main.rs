@@ -49,7 +49,10 @@ fn every_applicable_metric_moves() {
             moved
         })
     };
-    [clients, failures, ensemble].map(run).into_iter().for_each(|thread| moved.extend(thread.join().unwrap()));
+    [clients, ttl_nodes, failures, ensemble]
+        .map(run)
+        .into_iter()
+        .for_each(|thread| moved.extend(thread.join().unwrap()));
     let read = |file: &str| std::fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join(file)).unwrap();
     for (file, names) in MOVED_ELSEWHERE {
         for name in names.split(' ') {
@@ -138,6 +141,27 @@ fn clients(moved: &mut Moved) {
 
     let restarted = Target::start(target.server.stop(), "", 1);
     restarted.wait_for("startup_txns_loaded_sum", 7);
+}
+
+fn ttl_nodes(moved: &mut Moved) {
+    let lines = format!("{PATIENT}extendedTypesEnabled=true\nznode.container.checkIntervalMs=10");
+    let target = Target::standalone(&lines);
+    let mut client = target.server.client();
+    let with_ttl = |path, ms: i64| request(1, 21, &[&create(1, path, b"", 5)[12..], &ms.to_be_bytes()].concat());
+    let delete = |path| request(1, 2, &[text(path), vec![255; 4]].concat());
+    let creates = [
+        with_ttl("/kept", 1 << 30),
+        with_ttl("/deleted", 1 << 30),
+        with_ttl("/expires", 1),
+        create(1, "/plain", b"", 0),
+    ];
+    for request in creates.into_iter().chain([delete("/deleted"), delete("/plain")]) {
+        assert_eq!(client.call(&request).error, 0);
+    }
+    assert_eq!(client.call(&with_ttl("/kept", 1)).error, -110);
+    eventually("the node expires", || client.call(&get(1, "/expires", false)).error == -101);
+    expect_in_mntr(&target, "ttl_node_created_count", "3", moved);
+    expect_in_mntr(&target, "ttl_node_deleted_count", "2", moved);
 }
 
 fn failures(moved: &mut Moved) {
@@ -268,7 +292,8 @@ fn a_leader_reports_zookeepers_names_types_labels_and_quantiles() {
     leader.wait_for("synced_followers", 1);
     exceed_a_quota(&mut leader.server.client());
     let is_shared = |shape: &&str| {
-        is_available(shape) && !["#", "oxkeeper_", "process_threads"].iter().any(|own| shape.starts_with(own))
+        is_available(shape)
+            && !["#", "oxkeeper_", "ttl_node_", "process_threads"].iter().any(|own| shape.starts_with(own))
     };
     let shapes = leader.shapes();
     let ours: BTreeSet<_> = shapes.iter().map(String::as_str).filter(is_shared).collect();
@@ -287,6 +312,23 @@ fn node_names_in_labels_are_escaped_and_only_the_busiest_are_kept() {
     assert_eq!(target.value(r#"write_per_namespace_count{key="z\"\\é"}"#), Some(2.0));
     assert_eq!(target.scrape("").matches("\nwrite_per_namespace_count{").count(), 500);
     assert_eq!(target.scrape("?name%5B%5D=znode_count").lines().count(), 3);
+}
+
+#[test]
+fn an_outlier_does_not_move_the_median_of_sizes_or_triggered_watches() {
+    let target = Target::standalone(PATIENT);
+    let mut clients = [(); 7].map(|()| target.server.client());
+    assert_eq!(clients[0].call(&create(1, "/a", b"", 0)).error, 0);
+    for (watchers, bytes) in [(1, 10), (7, 10), (2, 50_000)] {
+        clients[..watchers].iter_mut().for_each(|client| assert_eq!(client.call(&get(1, "/a", true)).error, 0));
+        assert_eq!(target.server.client().call(&set(1, "/a", &vec![0; bytes])).error, 0);
+        clients[..watchers].iter_mut().for_each(|client| assert_eq!(client.receive().xid, -1));
+    }
+    assert_eq!(clients[0].call(&get(1, "/a", false)).error, 0);
+    // Sizes include the path, and for reads 68 bytes of stat.
+    assert_eq!(target.value(r#"write_per_namespace{key="a",quantile="0.5"}"#), Some(12.0));
+    assert_eq!(target.value(r#"read_per_namespace{key="a",quantile="0.5"}"#), Some(80.0));
+    assert_eq!(target.value(r#"node_changed_watch_count{quantile="0.5"}"#), Some(2.0));
 }
 
 #[test]

@@ -168,6 +168,16 @@ pub(super) const METRICS: &[Metric] = &[
         Counter(|s| s.metrics.total(|io| &io.tls_exceeded)),
     ),
     metric(
+        "ttl_node_created_count",
+        "TTL nodes created (from ZooKeeper 3.10).",
+        Counter(|s| s.writes.ttl_nodes_created),
+    ),
+    metric(
+        "ttl_node_deleted_count",
+        "TTL nodes deleted or expired (from ZooKeeper 3.10).",
+        Counter(|s| s.writes.ttl_nodes_deleted),
+    ),
+    metric(
         "unsuccessful_handshake",
         "Failed TLS handshakes.",
         Counter(|s| s.metrics.total(|io| &io.tls_failed) + s.metrics.admin.failed_handshakes.load(Relaxed)),

@@ -18,7 +18,9 @@ use crate::observability::metrics::{Metrics, SummaryView};
 use crate::observability::process::ProcessUsage;
 use crate::util::lock::lock;
 use oxkeeper_machine::descriptors;
+use oxkeeper_machine::sync::Arc;
 use oxkeeper_replica::output::Mode;
+use oxkeeper_replica::report::WriteStats;
 use prometheus::proto::MetricType;
 
 #[derive(Clone, Copy, PartialEq, Debug)]
@@ -35,6 +37,7 @@ pub struct Scrape<'a> {
     info: &'a ServerInfo,
     metrics: &'a Metrics,
     snapshot: MetricsSnapshot,
+    writes: Arc<WriteStats>,
     /// With their server IDs.
     learners: Vec<(String, LearnerView)>,
     open_files: i64,
@@ -48,7 +51,8 @@ impl<'a> Scrape<'a> {
         let learners = lock(&metrics.quorum.learners).iter().map(|(id, view)| (id.to_string(), view.clone())).collect();
         let open_files = descriptors::count_open().unwrap_or(0) as i64;
         let process = (format == Format::Prometheus).then(ProcessUsage::read).flatten();
-        Some(Scrape { format, reporter, info, metrics, snapshot, learners, open_files, process })
+        let writes = lock(&metrics.pipeline.writes).clone();
+        Some(Scrape { format, reporter, info, metrics, snapshot, writes, learners, open_files, process })
     }
 
     /// The metrics that this server reports in this format.

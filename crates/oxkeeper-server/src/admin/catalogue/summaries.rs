@@ -3,8 +3,10 @@
 use super::Source::{Quantiles, QuantilesSet, Summary, SummarySet};
 use super::{Metric, Scope, Scrape, metric};
 use crate::observability::metrics::{self, IoMetrics, SummaryView};
+use crate::util::lock::lock;
+use oxkeeper_replica::distribution::Distribution;
 use oxkeeper_replica::namespaces::NamespaceFigures;
-use oxkeeper_replica::watch::Woken;
+use oxkeeper_tree::ChangeKind;
 
 pub(super) const METRICS: &[Metric] = &[
     metric(
@@ -53,23 +55,15 @@ pub(super) const METRICS: &[Metric] = &[
     metric(
         "node_changed_watch_count",
         "Watches fired per data change.",
-        Summary(|s| watches(&s.snapshot.core.counters.watch_events.data_changed)),
+        Summary(|s| watches(s, ChangeKind::DataChanged)),
     ),
     metric(
         "node_children_watch_count",
         "Watches fired per change of children.",
-        Summary(|s| watches(&s.snapshot.core.counters.watch_events.children_changed)),
+        Summary(|s| watches(s, ChangeKind::ChildrenChanged)),
     ),
-    metric(
-        "node_created_watch_count",
-        "Watches fired per creation.",
-        Summary(|s| watches(&s.snapshot.core.counters.watch_events.created)),
-    ),
-    metric(
-        "node_deleted_watch_count",
-        "Watches fired per deletion.",
-        Summary(|s| watches(&s.snapshot.core.counters.watch_events.deleted)),
-    ),
+    metric("node_created_watch_count", "Watches fired per creation.", Summary(|s| watches(s, ChangeKind::Created))),
+    metric("node_deleted_watch_count", "Watches fired per deletion.", Summary(|s| watches(s, ChangeKind::Deleted))),
     metric(
         "observer_sync_time",
         "Time for an observer to catch up in ms.",
@@ -232,16 +226,8 @@ pub(super) const METRICS: &[Metric] = &[
         Quantiles(|s| s.metrics.pipeline.commit_wait_ms.view()),
     ),
     metric("write_final_proc_time_ms", "Time to apply a write.", Quantiles(|s| s.metrics.pipeline.apply_ms.view())),
-    metric(
-        "write_per_namespace",
-        "Bytes per write.",
-        SummarySet(|s, emit| s.snapshot.core.writes.iter().for_each(|(key, bytes)| emit(key, sizes(bytes)))),
-    ),
-    metric(
-        "read_per_namespace",
-        "Bytes per read.",
-        SummarySet(|s, emit| s.snapshot.reads.iter().for_each(|(key, bytes)| emit(key, sizes(bytes)))),
-    ),
+    metric("write_per_namespace", "Bytes per write.", SummarySet(write_sizes)),
+    metric("read_per_namespace", "Bytes per read.", SummarySet(read_sizes)),
     metric("ack_latency", "Time from a proposal to a server's ACK in ms.", QuantilesSet(ack_latencies))
         .only(Scope::Leader),
     metric(
@@ -281,10 +267,34 @@ fn ack_latencies(scrape: &Scrape, emit: &mut dyn FnMut(&str, SummaryView)) {
     scrape.followers().for_each(|(id, follower)| emit(id, follower.ack_ms.clone()));
 }
 
-fn watches(fired: &Woken) -> SummaryView {
-    SummaryView::without_buckets(fired.times, fired.watchers, fired.watchers_min, fired.watchers_max)
+fn watches(scrape: &Scrape, kind: ChangeKind) -> SummaryView {
+    let events = &scrape.snapshot.core.counters.watch_events;
+    let fired = match kind {
+        ChangeKind::Created => events.created,
+        ChangeKind::Deleted => events.deleted,
+        ChangeKind::DataChanged => events.data_changed,
+        ChangeKind::ChildrenChanged => events.children_changed,
+    };
+    let table = scrape.reporter.watches();
+    SummaryView::from_parts(fired.times, fired.watchers, fired.watchers_min, fired.watchers_max, table.fan_out(kind))
 }
 
-fn sizes(bytes: &NamespaceFigures) -> SummaryView {
-    SummaryView::without_buckets(bytes.count, bytes.sum, bytes.min, bytes.max)
+fn write_sizes(scrape: &Scrape, emit: &mut dyn FnMut(&str, SummaryView)) {
+    for (key, bytes) in &scrape.snapshot.core.writes {
+        emit(key, sizes(bytes, scrape.writes.namespaces.sizes(key).unwrap_or(&Distribution::default())));
+    }
+}
+
+fn read_sizes(scrape: &Scrape, emit: &mut dyn FnMut(&str, SummaryView)) {
+    // Copies, because an I/O thread holds its lock for a whole batch of requests.
+    let threads: Vec<_> = scrape.metrics.io.iter().map(|io| lock(&io.reads).clone()).collect();
+    for (key, bytes) in &scrape.snapshot.reads {
+        let mut merged = Distribution::default();
+        threads.iter().filter_map(|reads| reads.sizes(key)).for_each(|values| merged.merge(values));
+        emit(key, sizes(bytes, &merged));
+    }
+}
+
+fn sizes(bytes: &NamespaceFigures, values: &Distribution) -> SummaryView {
+    SummaryView::from_parts(bytes.count, bytes.sum, bytes.min, bytes.max, values)
 }

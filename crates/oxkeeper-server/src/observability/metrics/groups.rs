@@ -3,7 +3,7 @@
 use super::histogram::{Histogram, OpHistograms};
 use super::{Summary, SummaryView};
 use crate::util::clock::Clock;
-use oxkeeper_machine::sync::atomic::{AtomicI64, AtomicU64, Ordering::Relaxed};
+use oxkeeper_machine::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering::Relaxed};
 use oxkeeper_machine::sync::{Arc, Mutex};
 use oxkeeper_proto::quorum::Packet;
 use oxkeeper_replica::Input;
@@ -36,6 +36,8 @@ pub(crate) const STAGES: [&str; 4] = ["queue", "prepare", "commit", "apply"];
 #[repr(align(128))]
 pub struct PipelineMetrics {
     pub(crate) stages: [Histogram; STAGES.len()],
+    /// As of the last report.
+    pub(crate) writes: Mutex<Arc<oxkeeper_replica::report::WriteStats>>,
     pub(crate) prep_queue_ms: Summary,
     pub(crate) prep_batch: Summary,
     pub(crate) forward_batch: Summary,
@@ -146,6 +148,8 @@ impl DiskMetrics {
 /// Written by the AdminServer's threads.
 #[derive(Debug, Default)]
 pub struct AdminMetrics {
+    /// `NullMetricsProvider` is configured. Set at start-up.
+    pub(crate) has_null_provider: AtomicBool,
     pub(crate) snapshot_errors: AtomicU64,
     pub(crate) snapshot_rate_limited: AtomicU64,
     pub(crate) restore_errors: AtomicU64,

@@ -50,6 +50,9 @@ impl Metrics {
         self.disk.replay_ms.add(replay.as_millis() as u64);
         self.disk.replayed.add(transactions);
     }
+    pub(crate) fn use_null_provider(&self) {
+        self.admin.has_null_provider.store(true, Relaxed);
+    }
     /// For who does the core's work.
     pub fn of_core(&self) -> &IoMetrics {
         self.io.last().expect("there is one more than I/O threads")

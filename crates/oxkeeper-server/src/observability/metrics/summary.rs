@@ -2,9 +2,7 @@
 //! eighth. One thread writes, any may read; a reader may see a sum that a count has not followed yet.
 
 use oxkeeper_machine::sync::atomic::{AtomicU64, Ordering::Relaxed};
-
-/// Buckets below 8 are exact; from there each power of two has 8.
-const BUCKETS: usize = 8 + 8 * 40;
+use oxkeeper_replica::distribution::{BUCKETS, Distribution, bucket, bucket_floor};
 
 pub struct Summary {
     count: AtomicU64,
@@ -42,24 +40,6 @@ impl std::fmt::Debug for Summary {
         let view = self.view();
         write!(f, "Summary {{ count: {}, sum: {}, min: {}, max: {} }}", view.count, view.sum, view.min, view.max)
     }
-}
-
-fn bucket(value: u64) -> usize {
-    if value < 8 {
-        return value as usize;
-    }
-    let power = 63 - value.leading_zeros() as usize;
-    let eighth = (value >> (power - 3)) as usize & 7;
-    (8 + (power - 3) * 8 + eighth).min(BUCKETS - 1)
-}
-
-/// The smallest value of a bucket.
-fn bucket_floor(bucket: usize) -> u64 {
-    if bucket < 8 {
-        return bucket as u64;
-    }
-    let (power, eighth) = ((bucket - 8) / 8 + 3, (bucket - 8) % 8);
-    (8 + eighth as u64) << (power - 3)
 }
 
 impl Summary {
@@ -117,13 +97,9 @@ impl SummaryView {
         SummaryView { count: 0, sum: 0, min: 0, max: 0, buckets: vec![0; BUCKETS] }
     }
 
-    /// For measurements whose distribution is not kept.
-    pub(crate) fn without_buckets(count: u64, sum: u64, min: u64, max: u64) -> SummaryView {
-        SummaryView { count, sum, min, max, buckets: Vec::new() }
-    }
-
-    pub(crate) fn has_buckets(&self) -> bool {
-        !self.buckets.is_empty()
+    /// For measurements that the replica takes.
+    pub(crate) fn from_parts(count: u64, sum: u64, min: u64, max: u64, values: &Distribution) -> SummaryView {
+        SummaryView { count, sum, min, max, buckets: values.buckets() }
     }
 
     /// The values added after `earlier` was taken. The minimum and maximum remain those of all values.
@@ -142,6 +118,7 @@ impl SummaryView {
         self.max = self.max.max(other.max);
         self.count += other.count;
         self.sum += other.sum;
+        self.buckets.resize(BUCKETS, 0);
         for (mine, theirs) in self.buckets.iter_mut().zip(&other.buckets) {
             *mine += theirs;
         }

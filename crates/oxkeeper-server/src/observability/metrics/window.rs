@@ -33,7 +33,7 @@ impl QuantileWindows {
         let checkpoints = all.entry((name, key.to_owned())).or_default();
         // A lower count means that the summary was reset.
         if checkpoints.back().is_none_or(|(_, saved)| saved.count > total.count) {
-            *checkpoints = [(now, SummaryView::without_buckets(0, 0, 0, 0))].into();
+            *checkpoints = [(now, SummaryView::empty())].into();
         }
         while checkpoints.len() > 1 && now - checkpoints[0].0 > self.length() {
             checkpoints.pop_front();
