@@ -12,6 +12,10 @@ use tokio_rustls::TlsConnector;
 
 pub use oxkeeper_tls::{Options, Password, Reload, StoreFile, StoreKind, TlsError, client as properties, rustls};
 
+/// A handshake cannot wait for a CRL or OCSP response without blocking the runtime, so it is repeated with doubling pauses.
+const REVOCATION_PAUSE_MIN: Duration = Duration::from_millis(50);
+const REVOCATION_PAUSE_MAX: Duration = Duration::from_secs(8);
+
 /// TLS settings for a client. The server's certificate must be signed by a trusted CA and match the host in the connect string.
 ///
 /// ```no_run
@@ -43,7 +47,7 @@ pub struct Tls(Arc<Context>);
 
 impl Tls {
     /// Trusts the CAs in `trusted` and presents `own`, which servers require unless `ssl.clientAuth` is `want` or `none`.
-    /// Stores may be PEM, PKCS12 or JKS. Changed files are reloaded before the next connection.
+    /// Stores may be PEM, PKCS12, JKS or BCFKS. Changed files are reloaded before the next connection.
     pub fn new(trusted: StoreFile, own: Option<StoreFile>) -> Result<Tls, TlsError> {
         Tls::with_options(Options { trust_store: Some(trusted), key_store: own, ..Options::new("") })
     }
@@ -51,7 +55,7 @@ impl Tls {
     pub fn with_options(options: Options) -> Result<Tls, TlsError> {
         Context::for_client(options, Reload::WhenChanged).map(|context| Tls(Arc::new(context)))
     }
-    /// Reads ZooKeeper's client properties, including `zookeeper.ssl.crl`. `None` if neither they nor `files` request TLS.
+    /// Reads ZooKeeper's client properties, including `zookeeper.ssl.crl` and `.ocsp`. `None` if neither they nor `files` request TLS.
     pub fn from_properties(find: &properties::Find, files: &properties::PemFiles) -> Result<Option<Tls>, TlsError> {
         Ok(properties::context(find, files, Reload::WhenChanged)?.map(|context| Tls(Arc::new(context))))
     }
@@ -73,7 +77,7 @@ impl fmt::Debug for Tls {
 
 impl Transport for Tls {
     fn connect<'a>(&'a self, host: &'a str, port: u16) -> Connecting<'a> {
-        self.secure(host, Tcp.connect(host, port))
+        self.secure(host, move || Tcp.connect(host, port))
     }
 
     fn addresses<'a>(&'a self, host: &'a str, port: u16) -> Resolving<'a> {
@@ -81,17 +85,28 @@ impl Transport for Tls {
     }
 
     fn connect_address<'a>(&'a self, host: &'a str, address: SocketAddr) -> Connecting<'a> {
-        self.secure(host, Tcp.connect_address(host, address))
+        self.secure(host, move || Tcp.connect_address(host, address))
     }
 }
 
 impl Tls {
-    fn secure<'a>(&'a self, host: &'a str, plain: Connecting<'a>) -> Connecting<'a> {
+    fn secure<'a>(&'a self, host: &'a str, dial: impl Fn() -> Connecting<'a> + Send + 'a) -> Connecting<'a> {
         Box::pin(async move {
             let name = rustls::pki_types::ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
-            let plain = plain.await?;
-            let secured = TlsConnector::from(self.0.client(None)).connect(name, plain).await;
-            Ok(Box::new(secured.map_err(|error| reason(error, self.0.options.prefix))?) as Box<dyn Connection>)
+            let mut pause = REVOCATION_PAUSE_MIN;
+            loop {
+                let plain = dial().await?;
+                let error = match TlsConnector::from(self.0.client(None)).connect(name.clone(), plain).await {
+                    Ok(secured) => return Ok(Box::new(secured) as Box<dyn Connection>),
+                    Err(error) => error,
+                };
+                let cause = error.get_ref().and_then(|inner| inner.downcast_ref());
+                if !cause.is_some_and(oxkeeper_tls::is_revocation_pending) || pause > REVOCATION_PAUSE_MAX {
+                    return Err(reason(error, self.0.options.prefix));
+                }
+                tokio::time::sleep(pause).await;
+                pause *= 2;
+            }
         })
     }
 }

@@ -20,6 +20,7 @@ use crate::settings::storage::{Storage, Tree, warn_if_relative};
 use crate::sources::{Inputs, MainSource, ReadFile, Sources};
 
 pub(crate) const SLOW_REQUEST_MS_DEFAULT: i64 = 1000;
+const FIPS_PROPERTY: &str = "zookeeper.fips-mode";
 const CANONICALIZE_PROPERTY: &str = "zookeeper.kerberos.canonicalizeHostNames";
 /// Not a name that a system property can set.
 const ORACLE_PROPERTY: &str = "oraclePath=";
@@ -90,6 +91,11 @@ impl Config {
         self.properties.get(CANONICALIZE_PROPERTY).is_some_and(|value| value == "true")
     }
 
+    /// Whether `fips-mode` is set to true, rather than true by default.
+    pub fn requests_fips_mode(&self) -> bool {
+        self.security.fips_mode && self.properties.contains_key(FIPS_PROPERTY)
+    }
+
     /// `crl.location` of the TLS settings with this prefix: `ssl.` or `ssl.quorum.`.
     pub fn crl_file(&self, prefix: &str) -> Option<&std::path::Path> {
         self.properties.get(&format!("zookeeper.{prefix}crl.location")).map(AsRef::as_ref)
@@ -155,6 +161,7 @@ impl Config {
         if r.flag("kerberos.canonicalizeHostNames")? {
             properties.insert(CANONICALIZE_PROPERTY.into(), "true".into());
         }
+        properties.extend(r.text_opt("fips-mode").map(|value| (FIPS_PROPERTY.into(), value)));
         for key in ["ssl.crl.location", "ssl.quorum.crl.location"] {
             properties.extend(r.path(key).map(|path| (format!("zookeeper.{key}"), path.display().to_string())));
         }

@@ -11,6 +11,7 @@ pub const SECURE: &str = "zookeeper.client.secure";
 /// What all others begin with.
 pub const PREFIX: &str = "zookeeper.ssl.";
 const CRL: &str = "zookeeper.ssl.crl";
+const OCSP: &str = "zookeeper.ssl.ocsp";
 const CRL_FILE: &str = "zookeeper.ssl.crl.location";
 
 /// Finds the value of a property.
@@ -26,11 +27,13 @@ pub struct PemFiles {
     pub key: Option<PathBuf>,
 }
 
-/// Loads what [`wanted`] finds. Unlike [`Options`], the result can honour `zookeeper.ssl.crl` and `zookeeper.ssl.crl.location`.
+/// Loads what [`wanted`] finds. Unlike [`Options`], the result can honour `zookeeper.ssl.ocsp`, `.crl` and `.crl.location`.
 pub fn context(find: &Find, files: &PemFiles, reload: Reload) -> Result<Option<Context>, TlsError> {
     let Some(options) = wanted(&without_crls(find), files)? else { return Ok(None) };
     let (context, file) = (Context::for_client(options, reload)?, crl_file(find));
-    if is_true(find, CRL, false)? || file.is_some() {
+    if is_true(find, OCSP, false)? {
+        context.with_ocsp(file.as_deref()).map(Some)
+    } else if is_true(find, CRL, false)? || file.is_some() {
         context.with_crls(file.as_deref()).map(Some)
     } else {
         Ok(Some(context))
@@ -39,7 +42,7 @@ pub fn context(find: &Find, files: &PemFiles, reload: Reload) -> Result<Option<C
 
 /// Hides the revocation settings, which [`options`] refuses.
 pub fn without_crls<'a>(find: &'a Find<'a>) -> impl Fn(&str) -> Option<String> + 'a {
-    move |key| find(key).filter(|_| key != CRL && key != CRL_FILE)
+    move |key| find(key).filter(|_| ![CRL, CRL_FILE, OCSP].contains(&key))
 }
 
 fn crl_file(find: &Find) -> Option<PathBuf> {
@@ -86,7 +89,7 @@ fn store(find: &Find, name: &str) -> Result<Option<StoreFile>, TlsError> {
     let value = |end: &str| find(&format!("{PREFIX}{name}.{end}")).filter(|value| !value.is_empty());
     let Some(path) = value("location") else { return Ok(None) };
     let kind = value("type").map(|text| {
-        let unknown = || TlsError::Settings(format!("{PREFIX}{name}.type={text}: expected JKS, PEM or PKCS12"));
+        let unknown = || TlsError::Settings(format!("{PREFIX}{name}.type={text}: expected JKS, PEM, PKCS12 or BCFKS"));
         StoreKind::parse(&text).ok_or_else(unknown)
     });
     Ok(Some(StoreFile {
@@ -114,15 +117,15 @@ fn of_system() -> Option<StoreFile> {
 
 /// Without these somebody would be believed whom the user does not want to be.
 fn check(find: &Find) -> Result<(), TlsError> {
-    let unchecked = |setting| format!("{setting}: this program does not check revocation lists; remove this setting");
+    let unchecked = |setting| format!("{setting}: this program does not check revocation; remove this setting");
     if is_true(find, CRL, false)? {
         return Err(TlsError::Settings(unchecked(format!("{CRL}=true"))));
     }
     if crl_file(find).is_some() {
         return Err(TlsError::Settings(unchecked(CRL_FILE.into())));
     }
-    if is_true(find, &format!("{PREFIX}ocsp"), false)? {
-        return Err(TlsError::Settings(format!("{PREFIX}ocsp=true: OCSP is not supported; use {CRL}=true instead")));
+    if is_true(find, OCSP, false)? {
+        return Err(TlsError::Settings(unchecked(format!("{OCSP}=true"))));
     }
     let key = format!("{PREFIX}context.supplier.class");
     match find(&key) {
@@ -231,6 +234,6 @@ mod tests {
             assert!(of(&[(&key, "true")]).unwrap_err().starts_with(&format!("{key}=true: ")));
         }
         let wrong = of(&[("zookeeper.ssl.keyStore.location", "a"), ("zookeeper.ssl.keyStore.type", "DER")]);
-        assert_eq!(wrong.unwrap_err(), "zookeeper.ssl.keyStore.type=DER: expected JKS, PEM or PKCS12");
+        assert_eq!(wrong.unwrap_err(), "zookeeper.ssl.keyStore.type=DER: expected JKS, PEM, PKCS12 or BCFKS");
     }
 }

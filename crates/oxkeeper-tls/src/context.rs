@@ -44,6 +44,7 @@ pub struct Context {
     /// `None`: nobody looks.
     watch: Option<Mutex<Watch>>,
     pub(crate) one_frame_per_record: bool,
+    pub(crate) localhost_clients: bool,
     revocation: Option<Arc<Revocation>>,
 }
 
@@ -109,6 +110,7 @@ impl Context {
             watch: None,
             revocation: None,
             one_frame_per_record: false,
+            localhost_clients: false,
         }
     }
 
@@ -117,7 +119,15 @@ impl Context {
             .then(|| Mutex::new(Watch { looked: Instant::now(), stamps: stamps(&options) }));
         let mut warnings = Vec::new();
         let loaded = RwLock::new(Loaded::new(&options, None, accepts, dials, &mut warnings)?);
-        Ok(Context { options, warnings, loaded, watch, revocation: None, one_frame_per_record: false })
+        Ok(Context {
+            options,
+            warnings,
+            loaded,
+            watch,
+            revocation: None,
+            one_frame_per_record: false,
+            localhost_clients: false,
+        })
     }
 
     /// Makes each [`Stream`](crate::Stream) start a new TLS record for every length-prefixed frame that it sends, as ZooKeeper does.
@@ -126,20 +136,48 @@ impl Context {
         Context { one_frame_per_record: true, ..self }
     }
 
+    /// Lets a certificate for `localhost` pass client hostname verification from a loopback address, as on ZooKeeper's client port.
+    pub fn with_localhost_clients(self) -> Context {
+        Context { localhost_clients: true, ..self }
+    }
+
     /// Rejects a peer unless current revocation lists clear its chain. The lists come from `file` (PEM or DER) and from the
     /// certificates' distribution points, and are reloaded in the background.
     ///
     /// This call downloads the lists that our own chain names. A handshake that needs another one fails while it is downloading,
     /// except on a client with [`Reload::Never`], which is taken for a short-lived tool and waits.
-    pub fn with_crls(mut self, file: Option<&Path>) -> Result<Context, TlsError> {
+    pub fn with_crls(self, file: Option<&Path>) -> Result<Context, TlsError> {
+        self.with_revocation(file, false)
+    }
+
+    /// Like [`Context::with_crls`], but first consults the OCSP responder that a certificate names. The lists are the fallback.
+    ///
+    /// The first handshake with a certificate starts its query, and fails or waits as it does for a list.
+    pub fn with_ocsp(self, crl_file: Option<&Path>) -> Result<Context, TlsError> {
+        let context = self.with_revocation(crl_file, true)?;
+        if let (Loaded { server: Some(_), keys: Some(keys), trust: Some(trust), .. }, Some(revocation)) =
+            (context.current(), &context.revocation)
+        {
+            // Health checks present the server's own chain. Each validation starts the query for one more of its certificates.
+            let chain = &keys.default_for(Role::Server).certified.cert;
+            for _ in chain {
+                let _verdict = trust.check(&chain[0], &chain[1..], Role::Server, UnixTime::now());
+                revocation.wait_for_responders();
+            }
+        }
+        Ok(context)
+    }
+
+    fn with_revocation(mut self, file: Option<&Path>, uses_ocsp: bool) -> Result<Context, TlsError> {
         let (Loaded { server, keys, .. }, key) = (self.current(), self.options.key("crl.location"));
         let may_block = server.is_none() && self.watch.is_none();
-        let revocation = Revocation::new(key.clone(), file, may_block).map_err(TlsError::Settings)?;
+        let revocation = Revocation::new(key.clone(), file, uses_ocsp, may_block).map_err(TlsError::Settings)?;
         let chain = keys.iter().flat_map(|keys| &keys.default_for(Role::Server).certified.cert);
         let with_source = chain.filter_map(|der| rules::parse(der).ok()).filter(|own| revocation.prefetch(own)).count();
         if with_source == 0 && server.is_some() {
+            let responder = if uses_ocsp { "an OCSP responder or " } else { "" };
             self.warnings.push(format!(
-                "{key} is not set, so certificates without a CRL distribution point, like this server's, are rejected"
+                "{key} is not set, so certificates without {responder}a CRL distribution point, like this server's, are rejected"
             ));
         }
         self.revocation = Some(Arc::new(revocation));
@@ -396,7 +434,7 @@ fn suites(options: &Options, warnings: &mut Vec<String>) -> Result<Vec<Supported
     let (key, names) = (options.key("ciphersuites"), all.iter().map(iana_name).collect::<Vec<_>>().join(", "));
     if found.is_empty() {
         return Err(TlsError::Settings(format!(
-            "{key}: none of these cipher suites is supported; choose from {names}"
+            "{key}: none of these cipher suites is supported (CBC, DHE and static RSA suites never are); choose from {names}"
         )));
     }
     if !unknown.is_empty() {

@@ -4,6 +4,13 @@ use rustls::pki_types::UnixTime;
 use rustls::{AlertDescription, CertificateError, Error};
 use x509_parser::time::ASN1Time;
 
+pub(crate) const STILL_LOADING: &str = "is still loading; try again";
+
+/// Whether a handshake failed because a CRL or OCSP response is still being fetched, so that a retry may succeed.
+pub fn is_revocation_pending(error: &Error) -> bool {
+    matches!(error, Error::InvalidCertificate(CertificateError::Other(reason)) if reason.to_string().contains(STILL_LOADING))
+}
+
 /// Describes a failed handshake. `prefix` starts the names of the settings, as in [`Options`](crate::Options).
 pub fn describe(error: &Error, prefix: &str) -> String {
     let negotiation = format!("compare {prefix}enabledProtocols and {prefix}ciphersuites on both sides");

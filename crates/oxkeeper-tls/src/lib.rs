@@ -4,7 +4,7 @@
 //! |---|---|
 //! | the settings, as the keys `ssl.*` have them | [`options`] |
 //! | those of a client, by ZooKeeper's properties `zookeeper.ssl.*` | [`client`] |
-//! | key stores and trust stores: PEM, PKCS12, JKS | [`store`] |
+//! | key stores and trust stores: PEM, PKCS12, JKS, BCFKS | [`store`] |
 //! | both together, checked: what a side shows, and whom it believes | [`context`] |
 //! | whether a certificate is believed | [`trust`] |
 //! | whether it is the one of a host | [`names`] |
@@ -15,6 +15,7 @@
 //!
 //! Must not know what is said over a connection, nor where settings come from.
 
+mod asn1;
 pub mod client;
 pub mod context;
 mod expiry;
@@ -30,7 +31,7 @@ pub mod subject;
 pub mod trust;
 
 pub use context::{Context, Reload};
-pub use explain::describe;
+pub use explain::{describe, is_revocation_pending};
 pub use options::{ClientAuth, Options, Password, StoreFile, StoreKind};
 pub use provider::default_provider;
 pub use rustls;

@@ -115,7 +115,7 @@ pub enum StoreKind {
     Jks,
     Pem,
     Pkcs12,
-    /// Bouncy Castle's, which is refused.
+    /// Bouncy Castle's FIPS key store.
     Bcfks,
 }
 

@@ -45,6 +45,10 @@ impl Trust {
     }
 
     pub(crate) fn with_revocation(self, revocation: Option<Arc<Revocation>>) -> Trust {
+        if let Some(revocation) = &revocation {
+            let anchors = self.certificates.iter().filter_map(|(_, der)| rules::parse(der).ok());
+            anchors.for_each(|anchor| revocation.track(&anchor, self.algorithms()));
+        }
         Trust { revocation, ..self }
     }
 

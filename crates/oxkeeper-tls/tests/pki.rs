@@ -240,3 +240,20 @@ fn pem_blocks_are_found_in_edited_files_unless_commented_out() {
         assert_eq!(found.unwrap(), expected, "{edited}");
     }
 }
+
+#[test]
+fn a_loopback_client_may_be_named_localhost_where_that_is_enabled() {
+    let path = std::env::temp_dir().join(format!("oxkeeper-tls-localhost-{}.pem", std::process::id()));
+    for (name, is_enabled, is_accepted) in
+        [("localhost", true, true), ("localhost", false, false), ("other", true, false)]
+    {
+        let own = rcgen::generate_simple_self_signed([name.to_owned()]).unwrap();
+        std::fs::write(&path, own.signing_key.serialize_pem() + &own.cert.pem()).unwrap();
+        let (key_store, trust_store) = (Some(StoreFile::new(&path)), Some(StoreFile::new(&path)));
+        let options = Options { key_store, trust_store, client_names: true, server_names: false, ..Options::new("") };
+        let context = || Context::for_both(options.clone(), Reload::Never).unwrap();
+        let server = if is_enabled { context().with_localhost_clients() } else { context() };
+        assert_eq!(handshake(context(), server).is_ok(), is_accepted, "{name}, {is_enabled}");
+    }
+    std::fs::remove_file(path).unwrap();
+}

@@ -14,7 +14,16 @@ fn file(name: &str) -> StoreFile {
 #[test]
 fn a_key_and_its_certificates_are_found_in_every_form() {
     let expected = store::identity(&file("member.pem")).unwrap();
-    for name in ["encrypted.pem", "sec1.pem", "member.p12", "openssl.p12", "legacy.p12", "member.jks"] {
+    for name in [
+        "encrypted.pem",
+        "sec1.pem",
+        "member.p12",
+        "openssl.p12",
+        "legacy.p12",
+        "member.jks",
+        "member.bcfks",
+        "fips.bcfks",
+    ] {
         let found = store::identity(&file(name)).unwrap();
         assert_eq!(found.chain, expected.chain, "{name}");
         // That the key is the one of the certificate is looked at here.
@@ -54,7 +63,7 @@ fn certificates_of_version_1_are_taken_from_a_known_issuer() {
 fn trusted_certificates_are_found_in_every_form() {
     let expected = store::trusted(&file("ca.pem")).unwrap();
     assert_eq!(expected.len(), 1);
-    for name in ["trust.p12", "trust-legacy.p12", "trust.jks"] {
+    for name in ["trust.p12", "trust-legacy.p12", "trust.jks", "trust.bcfks"] {
         assert_eq!(store::trusted(&file(name)).unwrap(), expected, "{name}");
     }
     let without = StoreFile { password: "".into(), ..file("trust.jks") };
@@ -67,6 +76,7 @@ fn a_store_that_cannot_be_used_says_why() {
     for (found, why) in [
         (store::identity(&wrong("member.p12")).err(), "member.p12: the password is wrong"),
         (store::identity(&wrong("member.jks")).err(), "member.jks: the password is wrong"),
+        (store::identity(&wrong("member.bcfks")).err(), "member.bcfks: the password is wrong"),
         (store::identity(&wrong("encrypted.pem")).err(), "the password is wrong"),
         (store::identity(&StoreFile { password: "".into(), ..file("encrypted.pem") }).err(), "no password is set"),
         (store::identity(&file("trust.jks")).err(), "no private key"),
@@ -152,4 +162,28 @@ fn a_secret_of_kubernetes_is_a_store_and_a_key_may_stand_apart() {
     std::fs::remove_dir_all(&dir).unwrap();
     assert_eq!(found, [expected.clone(), expected]);
     assert_eq!(trusted, store::trusted(&file("ca.pem")).unwrap());
+}
+
+#[test]
+fn bcfks_variants_are_read() {
+    let sha3 = StoreFile { password: "".into(), ..file("sha3-kwp.bcfks") };
+    assert_eq!(store::identity(&sha3).unwrap().key, store::identity(&file("member.bcfks")).unwrap().key);
+    let scrypt = StoreFile { password: "sécret".into(), ..file("scrypt-locked.bcfks") };
+    assert_eq!(store::trusted(&scrypt).unwrap(), store::trusted(&file("ca.pem")).unwrap());
+    assert!(store::identity(&scrypt).unwrap_err().to_string().contains("cannot decrypt the key \"member\""));
+}
+
+#[test]
+fn a_corrupt_bcfks_store_is_refused() {
+    let path = std::env::temp_dir().join(format!("oxkeeper-tls-corrupt-{}.bcfks", std::process::id()));
+    let whole = std::fs::read(file("sha3-kwp.bcfks").path).unwrap();
+    // The integrity check at the end is parsed before anything is authenticated.
+    for at in (0..whole.len()).filter(|at| at % 97 == 0 || at + 200 > whole.len() && at % 3 == 0) {
+        for bytes in [whole[..at].to_vec(), [&whole[..at], &[!whole[at]], &whole[at + 1..]].concat()] {
+            std::fs::write(&path, bytes).unwrap();
+            let error = store::trusted(&StoreFile::new(&path)).unwrap_err().to_string();
+            assert!(error.contains("the file is corrupt"), "byte {at}: {error}");
+        }
+    }
+    std::fs::remove_file(path).unwrap();
 }

@@ -132,12 +132,15 @@ fn judges_the_sasl_set_up() {
         .expect("warn sasl", "anonymous")
         .expect("warn sasl", "world-readable");
 
-    let trio = Trio::new("check-quorum-sasl", |_, text, _| {
+    let trio = Trio::new("check-quorum-sasl", |id, text, _| {
+        let fips = if id == 2 { "fips-mode=true" } else { "" };
         format!(
             "{text}\n{lines}quorum.auth.enableSasl=true\nquorum.auth.server.saslLoginContext=Server\n\
-             quorum.auth.learner.saslLoginContext=Client\n"
+             quorum.auth.learner.saslLoginContext=Client\n{fips}\n"
         )
     });
+    check(&trio.config(2)).expect("warn", "does not disable DIGEST-MD5");
+    assert!(check(&trio.config(1)).rows.iter().all(|row| !row.contains("fips-mode")));
     let warns = || check(&trio.config(1)).rows.iter().any(|row| row.contains("would reject this server"));
     assert!(!warns());
     fs::write(&jaas, JAAS.replacen("hunter2", "changed", 1)).unwrap();

@@ -152,7 +152,7 @@ fn the_shell_obeys_the_properties_of_zookeepers_and_has_a_short_way() {
         "{said}"
     );
     let (code, _, said) = run(&ls, &format!("{flags} -Dzookeeper.ssl.ocsp=true"));
-    assert!(code == 2 && said.starts_with("zookeeper.ssl.ocsp=true: "), "{said}");
+    assert!(code != 0 && said.contains("no http OCSP responder"), "{said}");
 }
 
 #[test]
@@ -253,4 +253,30 @@ async fn an_ensemble_has_enough_in_a_secret_of_kubernetes() {
     client.create("/a", "", CreateMode::Persistent).await.unwrap();
     client.close().await.unwrap();
     trio.stop();
+}
+
+#[test]
+fn the_shell_waits_for_a_revocation_download() {
+    let (scratch, http) = (Scratch::new("tls-download-pki"), std::net::TcpListener::bind("127.0.0.1:0").unwrap());
+    let mut params = rcgen::CertificateParams::new(["localhost".to_owned()]).unwrap();
+    params.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
+    let ca = rcgen::CertifiedIssuer::self_signed(params.clone(), rcgen::KeyPair::generate().unwrap()).unwrap();
+    let uris = vec![format!("http://{}/ca.crl", http.local_addr().unwrap())];
+    params.crl_distribution_points.push(rcgen::CrlDistributionPoint { uris });
+    let key = rcgen::KeyPair::generate().unwrap();
+    let [own, trusted] = ["own.pem", "ca.pem"].map(|name| scratch.0.join(name).display().to_string());
+    std::fs::write(&own, key.serialize_pem() + &params.signed_by(&key, &ca).unwrap().pem()).unwrap();
+    std::fs::write(&trusted, ca.pem()).unwrap();
+    let secured = Secured::start("tls-download", &format!("ssl.keyStore.location={own}"));
+
+    let listener = http.try_clone().unwrap();
+    std::thread::spawn(move || {
+        let (mut socket, _) = listener.accept().unwrap();
+        std::io::BufReader::new(&socket).lines().map(Result::unwrap).find(String::is_empty).unwrap();
+        std::thread::sleep(std::time::Duration::from_millis(300));
+        socket.write_all(b"HTTP/1.1 404 Not Found\r\nContent-Length: 0\r\n\r\n").unwrap();
+    });
+    let ls = ["cli", "--quiet", "-server", &secured.host(), "--tls-ca", &trusted, "ls", "/"];
+    let (code, _, errors) = run(&ls, "-Dzookeeper.ssl.crl=true");
+    assert!(code != 0 && errors.contains("HTTP status 404"), "{errors}");
 }

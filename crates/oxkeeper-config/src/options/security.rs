@@ -20,7 +20,7 @@ macro_rules! tls_rows {
             g(
                 concat!($prefix, "keyStore.type"),
                 Kind::Choice { allowed: STORE_TYPES, default: "" },
-                "Key store format; by default taken from the file extension. Difference: BCFKS is refused.",
+                "Key store format; by default taken from the file extension.",
             ),
             g(concat!($prefix, "trustStore.location"), path(), "Trust store with the trusted CA certificates."),
             g(concat!($prefix, "trustStore.password"), Kind::Secret, "Password of the trust store."),
@@ -32,7 +32,7 @@ macro_rules! tls_rows {
             g(
                 concat!($prefix, "trustStore.type"),
                 Kind::Choice { allowed: STORE_TYPES, default: "" },
-                "Trust store format; by default taken from the file extension. Difference: BCFKS is refused.",
+                "Trust store format; by default taken from the file extension.",
             ),
             g(concat!($prefix, "protocol"), text("TLSv1.3"), "TLS version offered."),
             g(
@@ -77,7 +77,8 @@ macro_rules! tls_rows {
             g(
                 concat!($prefix, "ocsp"),
                 flag(false),
-                "Check revocation with OCSP. Difference: Unsupported: true stops a server that uses TLS from starting.",
+                "Check revocation with OCSP, and with revocation lists if that fails. \
+         Difference: Queries run in the background, so the first handshake with a certificate fails.",
             ),
             g(
                 concat!($prefix, "context.supplier.class"),
@@ -165,7 +166,8 @@ const REST: [OptionDef; 45] = [
     g(
         "fips-mode",
         flag(true),
-        "While true, hostname verification between servers is off. It does not restrict algorithms.",
+        "While true, hostname verification between servers is off. It does not restrict TLS algorithms. \
+         Difference: DIGEST-MD5 logins stay possible.",
     ),
     g(
         "ssl.authProvider",

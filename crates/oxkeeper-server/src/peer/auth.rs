@@ -49,6 +49,12 @@ impl PeerAuth {
         if !sasl.server_requires {
             tracing::warn!("unauthenticated servers can join until quorum.auth.serverRequireSasl=true is set");
         }
+        // ZooKeeper fails this login. Doing so would split ensembles that earlier Oxkeeper releases run.
+        if config.requests_fips_mode() && sasl.initiator.mechanism() == Mechanism::DigestMd5 {
+            tracing::warn!(
+                "fips-mode=true does not disable DIGEST-MD5 between servers, unlike in ZooKeeper; use Kerberos or quorum TLS"
+            );
+        }
         Ok(PeerAuth(Some(Arc::new(sasl))))
     }
 

@@ -211,12 +211,18 @@ fn tls_is_set_up_as_the_reference_does_and_what_cannot_be_had_is_refused() {
     let (dials, plain_too, of) = peers("portUnification=true\nfips-mode=false").unwrap();
     assert_eq!((dials, plain_too, of.server_names, of.client_names), (false, true, true, true));
 
+    let ocsp = settings(&format!("secureClientPort=0\n{}ssl.ocsp=true", stores("ssl.")), false).edge.tls.unwrap();
+    assert!(ocsp.own_certificate().unwrap().rejection.unwrap().contains("no http OCSP responder"));
+    let no_trust_store = format!("sslQuorum=true\n{}", stores("ssl.quorum.").lines().next().unwrap());
+    let error = try_settings(&no_trust_store, true).expect_err("public CAs are no fallback").to_string();
+    assert!(error.contains("ssl.quorum.trustStore.location is not set"), "{error}");
+
     for (line, why) in [
         ("ssl.crl.location=/missing.crl", "ssl.crl.location: /missing.crl: No such file"),
-        ("ssl.ocsp=true", "OCSP is not supported"),
+        ("ssl.ciphersuites=TLS_ECDHE_RSA_WITH_AES_128_CBC_SHA256", "none of these cipher suites is supported (CBC"),
         ("ssl.context.supplier.class=a.B", "Java classes cannot be loaded"),
         ("ssl.authProvider=own\nauthProvider.own=a.B", "its class a.B cannot be loaded"),
-        ("ssl.keyStore.type=BCFKS", "convert it"),
+        ("ssl.keyStore.type=BCFKS", "cannot parse it as BCFKS"),
     ] {
         let error = clients(line).unwrap_err();
         assert!(error.starts_with("secureClientPort: ") && error.contains(why), "{line}: {error}");

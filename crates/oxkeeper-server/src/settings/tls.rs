@@ -31,8 +31,8 @@ pub fn of_clients(config: &Config) -> io::Result<Option<Arc<Context>>> {
     }
     let reload = if client.reload_certificates { Reload::WhenChanged } else { Reload::Never };
     // No fallback to `javax.net.ssl.trustStore` here: ZooKeeper authenticates no client by it, and it may hold public CAs.
-    finish(asked, with_crls(config, of, Context::for_server(options, reload)).map(Context::with_one_frame_per_record))
-        .map(Some)
+    let context = with_revocation(config, of, Context::for_server(options, reload));
+    finish(asked, context.map(|context| context.with_one_frame_per_record().with_localhost_clients())).map(Some)
 }
 
 /// For the election port and the quorum port; `None` where they know no TLS.
@@ -61,7 +61,7 @@ pub fn of_peers(config: &Config, of: &EnsembleConfig) -> io::Result<Option<PeerT
     let are_named = !security.fips_mode && tls.hostname_verification;
     (options.server_names, options.client_names) = (are_named, are_named && tls.client_hostname_verification);
     let reload = if of.reload_certificates { Reload::WhenChanged } else { Reload::Never };
-    let context = finish(asked, with_crls(config, tls, Context::for_both(options, reload)))?;
+    let context = finish(asked, with_revocation(config, tls, Context::for_both(options, reload)))?;
     Ok(Some(PeerTls { context, dials: of.tls, plain_too: of.port_unification }))
 }
 
@@ -86,11 +86,12 @@ pub fn of_admin(config: &Config) -> io::Result<Option<Arc<Context>>> {
     if !tls.enabled_protocols.is_empty() {
         options.protocols.clone_from(&tls.enabled_protocols);
     }
-    finish(asked, with_crls(config, tls, Context::for_server(options, Reload::WhenChanged))).map(Some)
+    finish(asked, with_revocation(config, tls, Context::for_server(options, Reload::WhenChanged))).map(Some)
 }
 
-fn with_crls(config: &Config, tls: &Tls, loaded: Result<Context, TlsError>) -> Result<Context, TlsError> {
+fn with_revocation(config: &Config, tls: &Tls, loaded: Result<Context, TlsError>) -> Result<Context, TlsError> {
     loaded.and_then(|context| match config.crl_file(context.options.prefix) {
+        file if tls.ocsp => context.with_ocsp(file),
         None if !tls.crl => Ok(context),
         file => context.with_crls(file),
     })
@@ -134,15 +135,13 @@ pub(super) fn refused(text: String) -> io::Error {
 
 /// Without these somebody would be believed whom the operator does not want to be.
 fn check(asked: &str, prefix: &str, of: &Tls) -> io::Result<()> {
-    let unfit = [
-        (of.ocsp, "ocsp=true: OCSP is not supported; use revocation lists (crl=true)"),
-        (
-            of.context_supplier.is_some(),
-            "context.supplier.class: Java classes cannot be loaded; configure a key store and a trust store",
-        ),
-    ];
-    let Some((_, what)) = unfit.iter().find(|(is_set, _)| *is_set) else { return Ok(()) };
-    Err(refused(format!("{asked}: {prefix}{what} and remove this setting")))
+    if of.context_supplier.is_none() {
+        return Ok(());
+    }
+    Err(refused(format!(
+        "{asked}: {prefix}context.supplier.class: Java classes cannot be loaded; configure a key store and a trust store \
+         and remove this setting"
+    )))
 }
 
 /// Clients are known by their certificate's subject, whatever the scheme's provider is called.

@@ -1,5 +1,6 @@
 //! One parsed revocation list (RFC 5280, sections 5 and 6.3). `webpki` reads only version 2, while `openssl ca` also writes version 1.
 
+use super::CLOCK_SKEW_SECONDS;
 use crate::expiry::Lifetime;
 use crate::explain::date;
 use crate::subject;
@@ -17,9 +18,6 @@ use x509_parser::prelude::{
     CertificateRevocationList, DistributionPointName, FromDer, GeneralName, ParsedExtension, X509Certificate,
 };
 
-/// Java's tolerance for the dates of a CRL.
-const CLOCK_SKEW_SECONDS: u64 = 900;
-
 #[derive(Debug)]
 pub(super) struct Crl {
     der: Vec<u8>,
@@ -27,6 +25,7 @@ pub(super) struct Crl {
     issuer: String,
     this_update: UnixTime,
     next_update: Option<UnixTime>,
+    number: Option<BigUint>,
     serials: HashSet<BigUint>,
     /// If set, the list covers only certificates that name one of these distribution points.
     partition: Option<Vec<String>>,
@@ -69,6 +68,7 @@ impl Crl {
             issuer: subject::canonical(list.issuer()),
             this_update: unix_time(list.last_update()),
             next_update: list.next_update().map(unix_time),
+            number: list.crl_number().cloned(),
             serials: list.iter_revoked_certificates().map(|entry| entry.serial().clone()).collect(),
             partition: None,
             covers_cas: true,
@@ -104,14 +104,27 @@ impl Crl {
             && if certificate.is_ca() { self.covers_cas } else { self.covers_leaves }
     }
 
-    /// Fails if the list is not authentic or not current.
-    pub fn revokes(
+    pub fn is_from(&self, ca: &X509Certificate<'_>) -> bool {
+        self.issuer == subject::canonical(ca.subject())
+    }
+
+    pub fn has_scope_of(&self, other: &Crl) -> bool {
+        (&self.partition, self.covers_cas, self.covers_leaves)
+            == (&other.partition, other.covers_cas, other.covers_leaves)
+    }
+
+    /// For lists of one CA. The date comes first: numbers are optional, and go back when a CA is restored from a backup.
+    pub fn supersedes(&self, other: &Crl) -> bool {
+        self.has_scope_of(other) && (self.this_update, &self.number) > (other.this_update, &other.number)
+    }
+
+    /// Fails if the list is not authentic or is dated in the future.
+    pub fn check_issued(
         &self,
-        certificate: &X509Certificate<'_>,
         issuer: &X509Certificate<'_>,
         algorithms: &WebPkiSupportedAlgorithms,
         now: UnixTime,
-    ) -> Result<bool, String> {
+    ) -> Result<(), String> {
         if !issuer.key_usage().is_ok_and(|usage| usage.is_none_or(|usage| usage.value.crl_sign())) {
             return Err("its CA lacks keyUsage cRLSign".into());
         }
@@ -123,6 +136,18 @@ impl Crl {
         if self.this_update.as_secs() > now.as_secs() + CLOCK_SKEW_SECONDS {
             return Err(format!("the CRL is not valid before {}; check the clocks", date(self.this_update)));
         }
+        Ok(())
+    }
+
+    /// Fails if the list is not authentic or not current.
+    pub fn revokes(
+        &self,
+        certificate: &X509Certificate<'_>,
+        issuer: &X509Certificate<'_>,
+        algorithms: &WebPkiSupportedAlgorithms,
+        now: UnixTime,
+    ) -> Result<bool, String> {
+        self.check_issued(issuer, algorithms, now)?;
         match self.next_update {
             Some(end) if end.as_secs() + CLOCK_SKEW_SECONDS < now.as_secs() => {
                 Err(format!("the CRL expired on {}; publish a new one", date(end)))

@@ -1,14 +1,18 @@
-//! Checks certificates against revocation lists (CRLs).
+//! Checks certificates against OCSP responders and revocation lists (CRLs).
 //!
-//! As in Java, every certificate below the trust anchor needs a current CRL from its issuer; an unknown status is a rejection.
-//! The configured file is consulted first, then the certificate's distribution points.
+//! As in Java, every certificate below the trust anchor needs a current status from its issuer; an unknown status is a rejection.
+//! The order is OCSP if enabled, the configured file, then the certificate's distribution points.
 
 mod crl;
+mod history;
+mod ocsp;
 mod source;
 
 use crate::expiry::Lifetime;
+use crate::explain::STILL_LOADING;
 use crate::subject;
 use crate::trust::rules::refusal;
+use ocsp::{Query, Responder, Verdict};
 use rustls::Error;
 use rustls::crypto::WebPkiSupportedAlgorithms;
 use rustls::pki_types::UnixTime;
@@ -20,6 +24,9 @@ use x509_parser::prelude::{ParsedExtension, X509Certificate};
 
 /// Distribution points that are kept up to date. Only a trusted CA can name one.
 const POINTS_MAX: usize = 128;
+const RESPONDERS_MAX: usize = 32;
+/// Java's tolerance for the dates of CRLs and OCSP responses.
+const CLOCK_SKEW_SECONDS: u64 = 900;
 
 #[derive(Debug)]
 pub(crate) struct Revocation {
@@ -28,17 +35,19 @@ pub(crate) struct Revocation {
     file: Option<Arc<Source>>,
     /// The least recently used one first.
     points: Mutex<VecDeque<Arc<Source>>>,
+    /// Likewise; `None` without OCSP.
+    responders: Option<Mutex<VecDeque<Arc<Responder>>>>,
     /// Whether a handshake may wait for a download. On an event loop it fails instead, and the next attempt succeeds.
     may_block: bool,
 }
 
 impl Revocation {
-    pub fn new(key: String, file: Option<&Path>, may_block: bool) -> Result<Revocation, String> {
+    pub fn new(key: String, file: Option<&Path>, uses_ocsp: bool, may_block: bool) -> Result<Revocation, String> {
         let file = file.map(|path| Source::start(Location::File(path.to_owned())));
         if let Some(file) = &file {
             file.lists(true).map_err(|error| format!("{key}: {}: {error}", file.location))?;
         }
-        Ok(Revocation { key, file, points: Mutex::default(), may_block })
+        Ok(Revocation { key, file, points: Mutex::default(), responders: uses_ocsp.then(Mutex::default), may_block })
     }
 
     /// Loads the lists that our own certificate names, since peers usually share its CA. Returns whether any source is known.
@@ -49,7 +58,20 @@ impl Revocation {
             // A source logs its own failures.
             let _loaded = locations.iter().any(|location| self.point(location.clone()).lists(true).is_ok());
         }
-        self.file.is_some() || !locations.is_empty()
+        self.file.is_some() || !locations.is_empty() || self.responder(certificate).is_some()
+    }
+
+    /// Protects this CA's loaded lists against rollback even before a handshake uses them.
+    pub fn track(&self, ca: &X509Certificate<'_>, algorithms: &WebPkiSupportedAlgorithms) {
+        let points = self.points.lock().unwrap_or_else(PoisonError::into_inner);
+        self.file.iter().chain(points.iter()).for_each(|source| source.track(ca, algorithms));
+    }
+
+    /// Blocks until the first query for each certificate has ended.
+    pub fn wait_for_responders(&self) {
+        let Some(responders) = &self.responders else { return };
+        let responders = responders.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        responders.iter().for_each(|responder| responder.wait());
     }
 
     /// Call it only for a validated path, or any peer could make the server open a URL of its choice.
@@ -60,10 +82,27 @@ impl Revocation {
         algorithms: &WebPkiSupportedAlgorithms,
         now: UnixTime,
     ) -> Result<(), Error> {
+        let unknown = |problems: &str| refusal(certificate, format!("has an unknown revocation status: {problems}"));
+        let (mut problems, mut is_good, mut needs_points) = (Vec::new(), false, true);
+        if let Some(responder) = self.responder(certificate) {
+            let query = Query::new(certificate, issuer, algorithms).map_err(|error| unknown(&error.to_string()))?;
+            let url = responder.url();
+            match responder.verdict(query, self.may_block, now) {
+                // The operator's own file can still revoke it.
+                Verdict::Good => (is_good, needs_points) = (true, false),
+                Verdict::GoodEarlier => is_good = true,
+                Verdict::Revoked => return Err(refusal(certificate, format!("is revoked according to {url}"))),
+                // A CRL must not clear it yet: the responder may know of a later revocation.
+                Verdict::Pending => {
+                    return Err(unknown(&format!("{url}: the OCSP response {STILL_LOADING}")));
+                }
+                Verdict::Failed(problem) => problems.push(format!("{url}: {problem}")),
+            }
+        }
         let uris = distribution_points(certificate);
-        let points = uris.iter().filter_map(|uri| Location::parse(uri)).map(|location| self.point(location));
-        let mut problems = Vec::new();
-        for source in self.file.clone().into_iter().chain(points) {
+        let locations = uris.iter().filter(|_| needs_points).filter_map(|uri| Location::parse(uri));
+        for source in self.file.clone().into_iter().chain(locations.map(|location| self.point(location))) {
+            source.track(issuer, algorithms);
             let is_revoked = source.lists(self.may_block).and_then(|lists| {
                 let covering = lists.iter().filter(|list| list.covers(certificate, &uris));
                 let verdicts: Vec<_> =
@@ -78,10 +117,14 @@ impl Revocation {
                 Err(problem) => problems.push(format!("{}: {problem}", source.location)),
             }
         }
-        if problems.is_empty() {
-            problems.push(format!("it names no http or file CRL distribution point; set {}", self.key));
+        if is_good {
+            return Ok(());
         }
-        Err(refusal(certificate, format!("has an unknown revocation status: {}", problems.join("; "))))
+        if problems.is_empty() {
+            let responder = if self.responders.is_some() { "no http OCSP responder and " } else { "" };
+            problems.push(format!("it names {responder}no http or file CRL distribution point; set {}", self.key));
+        }
+        Err(unknown(&problems.join("; ")))
     }
 
     /// Each loaded list that has an end date.
@@ -96,15 +139,29 @@ impl Revocation {
     }
 
     fn point(&self, location: Location) -> Arc<Source> {
-        let mut points = self.points.lock().unwrap_or_else(PoisonError::into_inner);
-        let known = points.iter().position(|source| source.location == location);
-        let source = known.and_then(|index| points.remove(index)).unwrap_or_else(|| Source::start(location));
-        if points.len() == POINTS_MAX {
-            points.pop_front();
-        }
-        points.push_back(source.clone());
-        source
+        find_or_add(&self.points, POINTS_MAX, |source| source.location == location, || Source::start(location.clone()))
     }
+
+    fn responder(&self, certificate: &X509Certificate<'_>) -> Option<Arc<Responder>> {
+        let (responders, url) = (self.responders.as_ref()?, ocsp::responder_url(certificate)?);
+        Some(find_or_add(responders, RESPONDERS_MAX, |known| known.url() == url, || Responder::new(url.clone()).into()))
+    }
+}
+
+/// Looks up an item in a bounded list that evicts the least recently used one.
+fn find_or_add<T>(
+    items: &Mutex<VecDeque<Arc<T>>>,
+    capacity: usize,
+    matches: impl Fn(&Arc<T>) -> bool,
+    create: impl FnOnce() -> Arc<T>,
+) -> Arc<T> {
+    let mut items = items.lock().unwrap_or_else(PoisonError::into_inner);
+    let item = items.iter().position(matches).and_then(|index| items.remove(index)).unwrap_or_else(create);
+    if items.len() == capacity {
+        items.pop_front();
+    }
+    items.push_back(item.clone());
+    item
 }
 
 /// The URIs of the complete lists that the certificate's own issuer signs.

@@ -1,17 +1,23 @@
 //! A file or URL with CRLs. Each has a thread that keeps it current, so a slow server delays neither handshakes nor other sources.
 
 use super::crl::{self, Crl};
+use super::history::History;
 use crate::context::{LOOK_PAUSE, Stamp, stamp};
+use crate::explain::STILL_LOADING;
+use crate::subject;
+use rustls::crypto::WebPkiSupportedAlgorithms;
+use std::collections::HashMap;
 use std::fmt;
 use std::io::{self, Read};
 use std::path::PathBuf;
 use std::sync::{Arc, Condvar, Mutex, PoisonError, Weak};
 use std::time::Duration;
+use x509_parser::prelude::X509Certificate;
 
 const BYTES_MAX: u64 = 32 << 20;
 const HEADER_BYTES_MAX: usize = 64 << 10;
 /// The default of Java's `com.sun.security.crl.timeout`.
-const DOWNLOAD_TIMEOUT: Duration = Duration::from_secs(15);
+pub(super) const DOWNLOAD_TIMEOUT: Duration = Duration::from_secs(15);
 /// Java caches a downloaded list for as long.
 const DOWNLOAD_INTERVAL: Duration = Duration::from_secs(30);
 const RETRY_INTERVAL: Duration = Duration::from_secs(2);
@@ -35,27 +41,31 @@ impl Location {
     }
 
     fn read(&self) -> io::Result<Vec<u8>> {
-        let reader: Box<dyn Read> = match self {
+        match self {
             // Opening a pipe would block.
-            Location::File(path) if !path.metadata()?.is_file() => return Err(io::Error::other("not a regular file")),
-            Location::File(path) => Box::new(std::fs::File::open(path)?),
-            Location::Http(url) => {
-                let request = minreq::get(url).with_timeout(DOWNLOAD_TIMEOUT.as_secs()).with_max_redirects(5);
-                let request =
-                    request.with_max_headers_size(HEADER_BYTES_MAX).with_max_status_line_length(HEADER_BYTES_MAX);
-                let response = request.send_lazy().map_err(io::Error::other)?;
-                if response.status_code != 200 {
-                    return Err(io::Error::other(format!("HTTP status {}", response.status_code)));
-                }
-                Box::new(response)
-            }
-        };
-        let mut bytes = Vec::new();
-        if reader.take(BYTES_MAX + 1).read_to_end(&mut bytes)? as u64 > BYTES_MAX {
-            return Err(io::Error::other(format!("larger than the limit of {} MiB", BYTES_MAX >> 20)));
+            Location::File(path) if !path.metadata()?.is_file() => Err(io::Error::other("not a regular file")),
+            Location::File(path) => read_bounded(std::fs::File::open(path)?, BYTES_MAX),
+            Location::Http(url) => download(minreq::get(url), BYTES_MAX),
         }
-        Ok(bytes)
     }
+}
+
+pub(super) fn download(request: minreq::Request, bytes_max: u64) -> io::Result<Vec<u8>> {
+    let request = request.with_timeout(DOWNLOAD_TIMEOUT.as_secs()).with_max_redirects(5);
+    let request = request.with_max_headers_size(HEADER_BYTES_MAX).with_max_status_line_length(HEADER_BYTES_MAX);
+    let response = request.send_lazy().map_err(io::Error::other)?;
+    if response.status_code != 200 {
+        return Err(io::Error::other(format!("HTTP status {}", response.status_code)));
+    }
+    read_bounded(response, bytes_max)
+}
+
+fn read_bounded(reader: impl Read, bytes_max: u64) -> io::Result<Vec<u8>> {
+    let mut bytes = Vec::new();
+    if reader.take(bytes_max + 1).read_to_end(&mut bytes)? as u64 > bytes_max {
+        return Err(io::Error::other(format!("larger than the limit of {} MiB", bytes_max >> 20)));
+    }
+    Ok(bytes)
 }
 
 impl fmt::Display for Location {
@@ -67,7 +77,9 @@ impl fmt::Display for Location {
     }
 }
 
-type Lists = Result<Arc<[Crl]>, String>;
+/// Canonical subject and public key.
+type CaId = (String, Vec<u8>);
+type Lists = Result<Vec<Arc<Crl>>, String>;
 
 #[derive(Debug)]
 pub(super) struct Source {
@@ -75,6 +87,7 @@ pub(super) struct Source {
     /// `None` until the first attempt ends.
     lists: Mutex<Option<Lists>>,
     attempted: Condvar,
+    histories: Mutex<HashMap<CaId, Arc<History>>>,
 }
 
 /// What the previous attempt found.
@@ -87,7 +100,12 @@ struct Previous {
 
 impl Source {
     pub fn start(location: Location) -> Arc<Source> {
-        let source = Arc::new(Source { location, lists: Mutex::default(), attempted: Condvar::new() });
+        let source = Arc::new(Source {
+            location,
+            lists: Mutex::default(),
+            attempted: Condvar::new(),
+            histories: Mutex::default(),
+        });
         let weak = Arc::downgrade(&source);
         if let Err(error) = std::thread::Builder::new().name("crl".into()).spawn(move || Source::run(&weak)) {
             source.publish(Err(format!("cannot start a thread: {error}")));
@@ -102,7 +120,33 @@ impl Source {
         let lists = self.lists.lock().unwrap_or_else(PoisonError::into_inner);
         let waited = self.attempted.wait_timeout_while(lists, timeout, |lists| lists.is_none());
         let (lists, _) = waited.unwrap_or_else(PoisonError::into_inner);
-        lists.clone().unwrap_or_else(|| Err("the CRL is still loading; try again".into()))
+        lists.clone().unwrap_or_else(|| Err(format!("the CRL {STILL_LOADING}")))
+    }
+
+    /// From now on, an older list of this CA does not replace a newer one.
+    pub fn track(&self, ca: &X509Certificate<'_>, algorithms: &WebPkiSupportedAlgorithms) {
+        let id = (subject::canonical(ca.subject()), ca.public_key().raw.to_vec());
+        self.histories
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .entry(id)
+            .or_insert_with(|| History::new(ca, algorithms).into());
+    }
+
+    fn undo_rollbacks(&self, lists: &mut [Arc<Crl>]) {
+        let current = self.lists.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let Some(Ok(mut current)) = current else { return };
+        let histories = self.histories.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        for ((name, _), history) in histories {
+            // The CA may have been unknown when the current lists were loaded.
+            history.apply(&mut current);
+            if history.apply(lists) {
+                tracing::warn!(
+                    "{}: the CRL of {name:?} is older than an earlier one; keeping the newer list",
+                    self.location
+                );
+            }
+        }
     }
 
     fn publish(&self, new: Lists) {
@@ -140,7 +184,9 @@ impl Source {
         let bytes = self.location.read().map_err(|error| error.to_string())?;
         previous.stamp = stamp;
         if previous.bytes.as_ref() != Some(&bytes) {
-            self.publish(Ok(crl::parse_all(&bytes)?.into()));
+            let mut lists: Vec<_> = crl::parse_all(&bytes)?.into_iter().map(Arc::new).collect();
+            self.undo_rollbacks(&mut lists);
+            self.publish(Ok(lists));
             previous.bytes = Some(bytes);
             tracing::info!("loaded the CRL {}", self.location);
         }

@@ -1,5 +1,6 @@
 //! Key stores and trust stores, read as ZooKeeper reads them.
 
+mod bcfks;
 mod jks;
 mod pem;
 mod pkcs12;
@@ -21,13 +22,11 @@ pub struct Identity {
 pub enum StoreError {
     #[error("cannot read {}: {error}", path.display())]
     Read { path: PathBuf, error: io::Error },
-    #[error("{}: unknown file extension; use .pem, .p12 or .jks, or set the store's type", path.display())]
+    #[error("{}: unknown file extension; use .pem, .p12, .jks or .bcfks, or set the store's type", path.display())]
     Unknown { path: PathBuf },
-    #[error(
-        "{}: the BCFKS format is not supported; convert it to PKCS12: keytool -importkeystore -srckeystore {} -srcstoretype BCFKS \
-         -destkeystore store.p12 -deststoretype PKCS12, adding Bouncy Castle's -providerpath and -providerclass",
-        path.display(), path.display()
-    )]
+    /// Never returned; kept for programs that match on it.
+    #[doc(hidden)]
+    #[error("{}: cannot read this BCFKS store", path.display())]
     Bcfks { path: PathBuf },
     #[error("{}: {why}", path.display())]
     Content { path: PathBuf, why: String },
@@ -81,14 +80,12 @@ fn read(
     let is_whole = files == [path.as_path()];
     let kind = if is_whole { file.kind.or_else(|| StoreKind::of_file(&path)) } else { Some(StoreKind::Pem) };
     let kind = kind.ok_or_else(|| StoreError::Unknown { path: path.clone() })?;
-    if kind == StoreKind::Bcfks {
-        return Err(StoreError::Bcfks { path });
-    }
     let password = password(file)?;
     // Of PEM files any number may stand one behind the other.
     let bytes = files.iter().map(|path| read_file(path)).collect::<Result<Vec<_>, _>>()?.join(&b'\n');
     let read = match kind {
         StoreKind::Pem => pem(&bytes, password.reveal()),
+        StoreKind::Bcfks => bcfks::read(&bytes, password.reveal()).map_err(|error| error.to_string()),
         // Java takes either for the other.
         _ if jks::is_jks(&bytes) => jks::read(&bytes, password.reveal()),
         _ => pkcs12::read(&bytes, password.reveal()),

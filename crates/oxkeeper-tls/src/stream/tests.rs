@@ -386,7 +386,7 @@ fn settings_that_cannot_be_had_are_named() {
         (|o| o.key_store = None, "ssl.keyStore.location is not set"),
         (|o| o.trust_store = None, "ssl.trustStore.location is not set"),
         (|o| o.trust_store = Some(StoreFile::new("/none.pem")), "ssl.trustStore: cannot read /none.pem"),
-        (|o| o.key_store = Some(StoreFile::new("/a.bcfks")), "-srcstoretype BCFKS"),
+        (|o| o.key_store = Some(StoreFile::new("/a.bcfks")), "cannot read /a.bcfks"),
         (|o| o.key_store = Some(StoreFile::new("/a.key")), "unknown file extension"),
     ] {
         let error = load(change).unwrap_err();

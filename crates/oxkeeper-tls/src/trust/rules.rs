@@ -33,7 +33,7 @@ pub(crate) fn unix_time(time: ASN1Time) -> UnixTime {
     UnixTime::since_unix_epoch(Duration::from_secs(time.timestamp().try_into().unwrap_or(0)))
 }
 
-pub(super) fn check_dates(certificate: &X509Certificate<'_>, time: UnixTime) -> Result<(), Error> {
+pub(crate) fn check_dates(certificate: &X509Certificate<'_>, time: UnixTime) -> Result<(), Error> {
     let validity = certificate.validity();
     let (not_before, not_after) = (unix_time(validity.not_before), unix_time(validity.not_after));
     if time > not_after {

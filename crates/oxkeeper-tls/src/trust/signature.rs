@@ -1,4 +1,4 @@
-//! Signatures on certificates, CRLs and handshakes. The crypto provider verifies them; this module selects the algorithm.
+//! Signatures on certificates, CRLs, OCSP responses and handshakes. The crypto provider verifies them; this module selects the algorithm.
 //!
 //! The helpers of `rustls` are not used because they parse the certificate with `webpki`, which rejects some that Java accepts.
 
@@ -8,7 +8,7 @@ use aws_lc_rs::signature::{self, VerificationAlgorithm};
 use rustls::crypto::WebPkiSupportedAlgorithms;
 use rustls::pki_types::SignatureVerificationAlgorithm;
 use rustls::{CertificateError, DigitallySignedStruct, Error};
-use x509_parser::asn1_rs::{Any, FromDer};
+use x509_parser::asn1_rs::{Any, BitString, FromDer};
 use x509_parser::objects::{oid_registry, oid2sn};
 use x509_parser::oid_registry::{OID_NIST_HASH_SHA256, OID_NIST_HASH_SHA384, OID_NIST_HASH_SHA512};
 use x509_parser::prelude::{AlgorithmIdentifier, CertificateRevocationList, X509Certificate};
@@ -21,7 +21,7 @@ const RSA_BITS_MIN: usize = 2048;
 const SHA1_SIGNATURES: [&str; 4] = ["1.2.840.113549.1.1.5", "1.3.14.3.2.29", "1.2.840.10045.4.1", "1.2.840.10040.4.3"];
 
 /// Checks that the key of `issuer` signed `certificate`.
-pub(super) fn check_certificate(
+pub(crate) fn check_certificate(
     certificate: &X509Certificate<'_>,
     issuer: &X509Certificate<'_>,
     algorithms: &WebPkiSupportedAlgorithms,
@@ -51,7 +51,21 @@ pub(crate) fn is_crl_signed_by(
     *algorithm == list.tbs_cert_list.signature && signed.verify(issuer.public_key(), algorithms) == Some(true)
 }
 
-/// A certificate or a CRL, and its three fields.
+/// Checks a sequence that starts with content, algorithm and signature. `None` if the algorithm is unsupported.
+pub(crate) fn is_signed_by(
+    der: &[u8],
+    signer: &X509Certificate<'_>,
+    algorithms: &WebPkiSupportedAlgorithms,
+) -> Option<bool> {
+    let fields = Any::from_der(der).ok()?.1.data;
+    let rest = Any::from_der(fields).ok()?.0;
+    let content = &fields[..fields.len() - rest.len()];
+    let (rest, algorithm) = AlgorithmIdentifier::from_der(rest).ok()?;
+    let signature = BitString::from_der(rest).ok()?.1;
+    Signed { der, content, algorithm: &algorithm, signature: &signature.data }.verify(signer.public_key(), algorithms)
+}
+
+/// A certificate, a CRL or an OCSP response, and its three fields.
 struct Signed<'a> {
     der: &'a [u8],
     content: &'a [u8],

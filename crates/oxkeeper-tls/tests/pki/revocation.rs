@@ -1,5 +1,8 @@
 //! Revocation lists and expiry warnings. The TLS guide's test in `tests/manual` covers lists that OpenSSL makes.
 
+#[path = "ocsp.rs"]
+mod ocsp;
+
 use super::{TIMEOUT, handshake};
 use oxkeeper_tls::client::{self, PemFiles};
 use oxkeeper_tls::{Context, Options, Reload, StoreFile};
@@ -29,8 +32,13 @@ fn params(name: &str, serial: u64, point: Option<&str>) -> CertificateParams {
     params
 }
 
+/// Its signatures use SHA-256, like OpenSSL's.
+fn key() -> KeyPair {
+    KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap()
+}
+
 fn ca(name: &str, parent: Option<&Ca>) -> Ca {
-    let (mut params, key) = (params(name, INTERMEDIATE, None), KeyPair::generate().unwrap());
+    let (mut params, key) = (params(name, INTERMEDIATE, None), key());
     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     match parent {
         Some(parent) => Ca::signed_by(params, key, parent).unwrap(),
@@ -73,13 +81,14 @@ impl Pki {
     }
 
     fn write(&self, name: &str, content: impl AsRef<[u8]>) -> PathBuf {
-        std::fs::write(self.dir.join("new"), content).unwrap();
-        std::fs::rename(self.dir.join("new"), self.dir.join(name)).unwrap();
+        let new = self.dir.join(format!("{name}.new"));
+        std::fs::write(&new, content).unwrap();
+        std::fs::rename(new, self.dir.join(name)).unwrap();
         self.dir.join(name)
     }
 
     fn context(&self, params: CertificateParams, issuer: &Ca) -> Context {
-        let key = KeyPair::generate().unwrap();
+        let key = key();
         let chain = [key.serialize_pem(), params.signed_by(&key, issuer).unwrap().pem(), issuer.pem()].concat();
         let key_store = Some(StoreFile::new(self.write("key.pem", chain)));
         let trust_store = Some(StoreFile::new(self.write("ca.pem", self.root.pem())));
@@ -104,10 +113,14 @@ impl Drop for Pki {
     }
 }
 
-fn eventually_revoked(verdict: impl Fn() -> String) {
+fn is_verdict(verdict: &str, expected: &str) -> bool {
+    if expected == "ok" { verdict == expected } else { verdict.contains(expected) }
+}
+
+fn eventually(expected: &str, verdict: impl Fn() -> String) {
     let start = Instant::now();
-    while !verdict().contains("is revoked") {
-        assert!(start.elapsed() < TIMEOUT, "{}", verdict());
+    while !is_verdict(&verdict(), expected) {
+        assert!(start.elapsed() < TIMEOUT, "expected {expected}, got {}", verdict());
         std::thread::sleep(Duration::from_millis(100));
     }
 }
@@ -168,7 +181,27 @@ fn a_changed_file_applies_without_a_restart_unless_it_is_corrupt() {
     std::thread::sleep(Duration::from_millis(1200));
     assert_eq!(verdict(), "ok");
     pki.write("point", revoking(&[CLIENT]).signed_by(&pki.root).unwrap().der());
-    eventually_revoked(verdict);
+    eventually("is revoked", verdict);
+}
+
+#[test]
+fn an_older_crl_never_replaces_a_newer_one() {
+    let pki = Pki::new("rollback");
+    let list = |year, number: u64, serials: &[u64], ca| {
+        let (this_update, crl_number) = (date_time_ymd(year, 1, 1), number.into());
+        pem(CertificateRevocationListParams { this_update, crl_number, ..revoking(serials) }, ca)
+    };
+    let (root, impostor) = (&pki.root, ca("root", None));
+    let server = pki.server(Some(&list(2022, 5, &[CLIENT], root)));
+    for (lists, expected) in [
+        (list(2024, 9, &[], &impostor), "signed by another key"),
+        (list(2021, 6, &[], root) + &list(2022, 4, &[], root), "is revoked"),
+        // The forged list has not raised the bar, and a newer one may lift a hold.
+        (list(2023, 1, &[], root), "ok"),
+    ] {
+        pki.write("crl", lists);
+        eventually(expected, || pki.verdict(&server, root, None));
+    }
 }
 
 #[test]
@@ -200,7 +233,7 @@ fn downloads_never_block_a_handshake_and_need_a_trusted_certificate() {
     let list = revoking(&[CLIENT]).signed_by(&pki.root).unwrap();
     write!(socket, "HTTP/1.1 200 OK\r\nContent-Length: {}\r\n\r\n", list.der().len()).unwrap();
     socket.write_all(list.der()).unwrap();
-    eventually_revoked(|| verdict(&pki.root, "ca.crl"));
+    eventually("is revoked", || verdict(&pki.root, "ca.crl"));
 }
 
 #[test]

@@ -1,0 +1,242 @@
+//! An OCSP responder and its cached responses.
+//!
+//! Handshakes run on event loops, so they only read the cache. Each responder has its own threads, which query new
+//! certificates first and keep known ones current, so that a peer that reconnects after days is not turned away.
+
+mod message;
+mod query;
+
+pub(super) use query::Query;
+
+use super::source::{self, DOWNLOAD_TIMEOUT, Location};
+use query::{Statement, Status};
+use rustls::pki_types::UnixTime;
+use std::collections::HashMap;
+use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+use x509_parser::oid_registry::OID_PKIX_ACCESS_DESCRIPTOR_OCSP;
+use x509_parser::prelude::{GeneralName, ParsedExtension, X509Certificate};
+
+/// Beyond this, the least recently presented certificate is forgotten.
+const ENTRIES_MAX: usize = 16_384;
+const THREADS_MAX: usize = 8;
+const RESPONSE_BYTES_MAX: u64 = 1 << 20;
+/// A third of the life of a response that has no end date.
+const REFRESH_INTERVAL: Duration = Duration::from_secs(300);
+/// Java queries during every handshake. Here a handshake triggers a refresh, at most this often per certificate.
+const REFRESH_INTERVAL_MIN: Duration = Duration::from_secs(1);
+
+#[derive(PartialEq, Eq, Debug)]
+pub(super) enum Verdict {
+    Good,
+    /// A good response is still valid, but the last refresh failed.
+    GoodEarlier,
+    Revoked,
+    Pending,
+    Failed(String),
+}
+
+/// The first HTTP responder in the Authority Information Access extension.
+pub(super) fn responder_url(certificate: &X509Certificate<'_>) -> Option<String> {
+    let all = certificate.extensions().iter().flat_map(|extension| match extension.parsed_extension() {
+        ParsedExtension::AuthorityInfoAccess(access) => access.accessdescs.as_slice(),
+        _ => &[],
+    });
+    all.filter(|access| access.access_method == OID_PKIX_ACCESS_DESCRIPTOR_OCSP).find_map(|access| {
+        let GeneralName::URI(uri) = access.access_location else { return None };
+        if let Location::Http(url) = Location::parse(uri)? { Some(url) } else { None }
+    })
+}
+
+/// Dropping it ends its threads.
+#[derive(Debug)]
+pub(super) struct Responder(Arc<Shared>);
+
+#[derive(Debug, Default)]
+struct Shared {
+    url: String,
+    cache: Mutex<Cache>,
+    due: Condvar,
+    finished: Condvar,
+}
+
+#[derive(Debug, Default)]
+struct Cache {
+    /// By [`Query::id`].
+    entries: HashMap<Vec<u8>, Entry>,
+    threads: usize,
+    /// Why the last HTTP request failed.
+    outage: Option<String>,
+    is_closed: bool,
+}
+
+#[derive(Debug)]
+struct Entry {
+    query: Arc<Query>,
+    statement: Option<Statement>,
+    /// Why the last query failed.
+    error: Option<String>,
+    used: Instant,
+    /// `None` until the first query ends.
+    queried: Option<Instant>,
+    /// `None` while a query is in flight.
+    due: Option<Instant>,
+}
+
+impl Responder {
+    pub fn new(url: String) -> Responder {
+        Responder(Arc::new(Shared { url, ..Shared::default() }))
+    }
+
+    pub fn url(&self) -> &str {
+        &self.0.url
+    }
+
+    pub fn verdict(&self, query: Query, may_block: bool, now: UnixTime) -> Verdict {
+        let id = query.id.clone();
+        let mut cache = self.0.lock();
+        if cache.schedule(query) {
+            self.0.due.notify_one();
+        }
+        if cache.threads < cache.entries.len().min(THREADS_MAX) {
+            let shared = self.0.clone();
+            match std::thread::Builder::new().name("ocsp".into()).spawn(move || shared.run()) {
+                Ok(_) => cache.threads += 1,
+                Err(error) if cache.threads == 0 => return Verdict::Failed(format!("cannot start a thread: {error}")),
+                Err(_) => {}
+            }
+        }
+        if may_block {
+            cache = self.0.wait_for_new_entries(cache);
+        }
+        match (cache.entries.get(&id).map_or(Verdict::Pending, |entry| entry.verdict(now)), &cache.outage) {
+            // Otherwise each new certificate would queue for its own timeout before a CRL could clear it.
+            (Verdict::Pending, Some(outage)) => Verdict::Failed(outage.clone()),
+            (verdict, _) => verdict,
+        }
+    }
+
+    /// Blocks until each certificate has been queried once.
+    pub fn wait(&self) {
+        drop(self.0.wait_for_new_entries(self.0.lock()));
+    }
+}
+
+impl Drop for Responder {
+    fn drop(&mut self) {
+        self.0.lock().is_closed = true;
+        self.0.due.notify_all();
+    }
+}
+
+impl Shared {
+    fn lock(&self) -> MutexGuard<'_, Cache> {
+        self.cache.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn wait_for_new_entries<'a>(&self, cache: MutexGuard<'a, Cache>) -> MutexGuard<'a, Cache> {
+        let is_pending = |cache: &mut Cache| cache.entries.values().any(|entry| entry.queried.is_none());
+        let waited = self.finished.wait_timeout_while(cache, 2 * DOWNLOAD_TIMEOUT, is_pending);
+        waited.unwrap_or_else(PoisonError::into_inner).0
+    }
+
+    fn run(&self) {
+        while let Some(query) = self.next_query() {
+            let request = minreq::post(&self.url).with_header("Content-Type", "application/ocsp-request");
+            let response = source::download(request.with_body(query.request.as_slice()), RESPONSE_BYTES_MAX);
+            let response = response.map_err(|error| format!("cannot query the OCSP responder: {error}"));
+            let (outage, now) = (response.as_ref().err().cloned(), UnixTime::now());
+            let result = response.and_then(|bytes| query.validate(&bytes, now).map_err(|error| error.to_string()));
+
+            let mut cache = self.lock();
+            let is_known_outage = cache.outage.is_some() && outage.is_some();
+            cache.outage = outage;
+            if query.not_after < now {
+                cache.entries.remove(&query.id);
+            }
+            let new_error = cache.entries.get_mut(&query.id).and_then(|entry| entry.record(result));
+            drop(cache);
+            self.finished.notify_all();
+            if let Some(error) = new_error.filter(|_| !is_known_outage) {
+                tracing::warn!("{}: {error}; using earlier responses and CRLs while they are valid", self.url);
+            }
+        }
+    }
+
+    /// Blocks until a query is due. `None` once the responder is dropped.
+    fn next_query(&self) -> Option<Arc<Query>> {
+        let mut cache = self.lock();
+        while !cache.is_closed {
+            let idle = cache.entries.values_mut().filter_map(|entry| Some((entry.due?, entry)));
+            let pause = match idle.min_by_key(|(due, entry)| (entry.queried.is_some(), *due)) {
+                Some((due, entry)) if due <= Instant::now() => {
+                    entry.due = None;
+                    // This thread may have been the only one that was waiting for the next deadline.
+                    self.due.notify_one();
+                    return Some(entry.query.clone());
+                }
+                Some((due, _)) => due.saturating_duration_since(Instant::now()),
+                None => REFRESH_INTERVAL,
+            };
+            cache = self.due.wait_timeout(cache, pause).unwrap_or_else(PoisonError::into_inner).0;
+        }
+        None
+    }
+}
+
+impl Cache {
+    /// Notes that a peer presented the certificate. Returns whether that brought a query forward.
+    fn schedule(&mut self, query: Query) -> bool {
+        let now = Instant::now();
+        if let Some(entry) = self.entries.get_mut(&query.id) {
+            entry.used = now;
+            let (Some(due), Some(queried)) = (&mut entry.due, entry.queried) else { return false };
+            let soon = queried + REFRESH_INTERVAL_MIN;
+            return std::mem::replace(due, soon) > soon;
+        }
+        if self.entries.len() >= ENTRIES_MAX
+            && let Some(oldest) = self.entries.values().min_by_key(|entry| entry.used).map(|entry| entry.query.clone())
+        {
+            self.entries.remove(&oldest.id);
+        }
+        let entry =
+            Entry { query: query.into(), statement: None, error: None, used: now, queried: None, due: Some(now) };
+        self.entries.insert(entry.query.id.clone(), entry);
+        true
+    }
+}
+
+impl Entry {
+    /// Returns the error if it differs from the previous one.
+    fn record(&mut self, result: Result<Statement, String>) -> Option<String> {
+        let now = Instant::now();
+        (self.queried, self.due) = (Some(now), Some(now + REFRESH_INTERVAL));
+        // A replayed response cannot undo a revocation. A revocation counts even from a replica with an earlier date.
+        if let Ok(mut new) = result
+            && self.statement.is_none_or(|old| match (old.status, new.status) {
+                (_, Status::Revoked) => true,
+                (Status::Revoked, _) => new.this_update > old.this_update,
+                _ => new.this_update >= old.this_update,
+            })
+        {
+            new.this_update = self.statement.map_or(new.this_update, |old| old.this_update.max(new.this_update));
+            self.statement = Some(new);
+        }
+        let previous = std::mem::replace(&mut self.error, result.err());
+        self.error.clone().filter(|_| self.error != previous)
+    }
+
+    fn verdict(&self, now: UnixTime) -> Verdict {
+        let Some(statement) = self.statement else {
+            return self.error.clone().map_or(Verdict::Pending, Verdict::Failed);
+        };
+        match (statement.status, statement.check_dates(now), &self.error) {
+            (Status::Revoked, ..) => Verdict::Revoked,
+            (Status::Unknown, ..) => Verdict::Failed("the OCSP responder does not know it".into()),
+            (Status::Good, Ok(()), None) => Verdict::Good,
+            (Status::Good, Ok(()), Some(_)) => Verdict::GoodEarlier,
+            (Status::Good, Err(stale), None) => Verdict::Failed(stale.to_string()),
+            (Status::Good, Err(_), Some(error)) => Verdict::Failed(error.clone()),
+        }
+    }
+}
