@@ -94,6 +94,26 @@ fn a_leader_that_leaves_answers_first_and_another_goes_on() {
 }
 
 #[test]
+fn the_quorum_system_changes_to_weights_and_back() {
+    for returns_to_majority in [false, true] {
+        let (mut c, leader) = with_newcomer(3);
+        let conn = c.client(leader);
+        let majority = [1, 2, 3].map(|id| line(id, "participant")).join(",");
+        let weighted = format!("{majority},group.1=1:2:3,weight.{leader}=3");
+        assert_eq!(reconfig(&mut c, leader, conn, ["", "", &weighted], -1).0, 0);
+        if returns_to_majority {
+            assert_eq!(reconfig(&mut c, leader, conn, ["", "", &majority], -1).0, 0);
+        }
+        (1..=3).filter(|id| *id != leader).for_each(|id| c.kill(id));
+        if returns_to_majority {
+            c.run_until("no quorum", |c| c.mode(leader) == Mode::Looking);
+        } else {
+            assert_eq!(write(&mut c, leader, "/a"), 0, "its weight alone is a quorum");
+        }
+    }
+}
+
+#[test]
 fn roles_change_both_ways() {
     let (mut c, leader) = with_newcomer(3);
     let other = (1..=3).find(|id| *id != leader).unwrap();

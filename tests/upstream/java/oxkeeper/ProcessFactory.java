@@ -16,6 +16,8 @@ import org.apache.zookeeper.server.ZooKeeperServer;
  * ZooKeeperServer that it was given: on the same directories, port and timeouts. That object itself is never started.
  */
 public class ProcessFactory extends ServerCnxnFactory {
+    private static volatile ProcessFactory latestPlain;
+
     private InetSocketAddress address;
     private int perHost = 60;
     private int backlog = -1;
@@ -38,10 +40,13 @@ public class ProcessFactory extends ServerCnxnFactory {
         lines.add("tickTime=" + server.getTickTime());
         lines.add("dataDir=" + dataDir.getAbsolutePath());
         lines.add("dataLogDir=" + server.getTxnLogFactory().getDataLogDir().getParentFile().getAbsolutePath());
-        String port = secure ? "secureClientPort" : "clientPort";
-        lines.add(port + "=" + address.getPort());
-        if (address.getAddress() != null && !address.getAddress().isAnyLocalAddress()) {
-            lines.add(port + "Address=" + address.getAddress().getHostAddress());
+        addPort(lines);
+        if (!secure) {
+            latestPlain = this;
+        } else if (!startServer) {
+            // The second factory of one server: a single process must serve both ports.
+            latestPlain.shutdown();
+            latestPlain.addPort(lines);
         }
         lines.add("minSessionTimeout=" + server.getMinSessionTimeout());
         lines.add("maxSessionTimeout=" + server.getMaxSessionTimeout());
@@ -50,6 +55,19 @@ public class ProcessFactory extends ServerCnxnFactory {
             lines.add("clientPortListenBacklog=" + backlog);
         }
         process = Servers.start(lines);
+    }
+
+    private void addPort(List<String> lines) {
+        String port = secure ? "secureClientPort" : "clientPort";
+        lines.add(port + "=" + address.getPort());
+        if (address.getAddress() != null && !address.getAddress().isAnyLocalAddress()) {
+            lines.add(port + "Address=" + address.getAddress().getHostAddress());
+        }
+    }
+
+    /** Sends a four-letter word to the standalone server that started last. */
+    static String askLatest(String word) {
+        return latestPlain == null ? "" : Servers.ask(latestPlain.address, word);
     }
 
     @Override

@@ -1,7 +1,11 @@
 package oxkeeper;
 
 import static org.junit.platform.engine.discovery.DiscoverySelectors.selectClass;
+import static org.junit.platform.engine.discovery.DiscoverySelectors.selectMethod;
 
+import java.util.stream.Stream;
+import org.apache.zookeeper.test.ClientBase;
+import org.junit.platform.engine.DiscoverySelector;
 import org.junit.platform.engine.TestExecutionResult;
 import org.junit.platform.engine.support.descriptor.MethodSource;
 import org.junit.platform.launcher.Launcher;
@@ -18,10 +22,15 @@ public final class RunClass implements TestExecutionListener {
     }
 
     public static void main(String[] args) throws Exception {
+        // Tests that expect a server to stay down wait for all of this timeout.
+        Integer timeout = Integer.getInteger("oxkeeper.timeoutMs");
+        if (timeout != null) {
+            ClientBase.CONNECTION_TIMEOUT = timeout;
+        }
         Launcher launcher = LauncherFactory.create();
         launcher.execute(
             LauncherDiscoveryRequestBuilder.request()
-                .selectors(selectClass(Class.forName(args[0])))
+                .selectors(selectors(Class.forName(args[0])))
                 .configurationParameter("junit.jupiter.execution.timeout.default", "150 s")
                 .build(),
             new RunClass());
@@ -29,6 +38,13 @@ public final class RunClass implements TestExecutionListener {
         System.out.flush();
         // What a test has left running must not keep the process.
         Runtime.getRuntime().exit(0);
+    }
+
+    /** The methods that oxkeeper.only lists, or the whole class. */
+    private static DiscoverySelector[] selectors(Class<?> type) {
+        String only = System.getProperty("oxkeeper.only");
+        return only == null ? new DiscoverySelector[] {selectClass(type)}
+            : Stream.of(only.split(",")).map(method -> selectMethod(type, method)).toArray(DiscoverySelector[]::new);
     }
 
     @Override

@@ -5,6 +5,7 @@ import static net.bytebuddy.matcher.ElementMatchers.takesArguments;
 import static net.bytebuddy.matcher.ElementMatchers.takesNoArguments;
 
 import java.io.File;
+import java.net.ConnectException;
 import net.bytebuddy.ByteBuddy;
 import net.bytebuddy.asm.Advice;
 import net.bytebuddy.dynamic.ClassFileLocator;
@@ -36,6 +37,7 @@ public final class Weave {
         peer.visit(Advice.to(Start.class, classes).on(named("loadDataBase")))
             .visit(Advice.to(Run.class, classes).on(named("run").and(takesNoArguments())))
             .visit(Advice.to(Shutdown.class, classes).on(named("shutdown").and(takesNoArguments())))
+            .visit(Advice.to(Suspend.class, classes).on(named("setSuspended")))
             .visit(Advice.to(State.class, classes).on(named("getPeerState")))
             .visit(Advice.to(Active.class, classes).on(named("getActiveServer")))
             .visit(Advice.to(LastZxid.class, classes).on(named("getLastLoggedZxid")))
@@ -49,7 +51,17 @@ public final class Weave {
             .visit(Advice.to(Factory.class, classes).on(named("createFactory").and(takesNoArguments())))
             .make()
             .saveIn(new File(args[0]));
+        // The QuorumPeer object would delete zoo.cfg.dynamic.next before the process has read it.
+        redefine("org.apache.zookeeper.server.quorum.QuorumPeerConfig", classes)
+            .visit(Advice.to(Nothing.class, classes).on(named("deleteFile")))
+            .make()
+            .saveIn(new File(args[0]));
+        redefine("org.apache.zookeeper.client.FourLetterWordMain", classes)
+            .visit(Advice.to(Probe.class, classes).on(named("send4LetterWord")))
+            .make()
+            .saveIn(new File(args[0]));
         weaveAdminServer(classes, new File(args[0]));
+        WeaveTests.weave(classes, new File(args[0]));
     }
 
     /** Jetty must never respond in place of the process. */
@@ -120,7 +132,7 @@ public final class Weave {
         }
     }
 
-    private static DynamicType.Builder<?> redefine(String name, ClassFileLocator classes) {
+    static DynamicType.Builder<?> redefine(String name, ClassFileLocator classes) {
         return new ByteBuddy().with(TypeValidation.DISABLED).redefine(TypePool.Default.of(classes).describe(name).resolve(), classes);
     }
 
@@ -165,6 +177,23 @@ public final class Weave {
         static boolean enter(@Advice.This QuorumPeer peer) {
             Members.shutdown(peer);
             return true;
+        }
+    }
+
+    static final class Suspend {
+        @Advice.OnMethodEnter
+        static void enter(@Advice.This QuorumPeer peer, @Advice.Argument(0) boolean suspended) throws Exception {
+            Members.suspend(peer, suspended);
+        }
+    }
+
+    /** The client's TLS probe has no handshake timeout, and would hang on a paused process. */
+    static final class Probe {
+        @Advice.OnMethodEnter
+        static void enter(@Advice.Argument(1) int port) throws ConnectException {
+            if (Members.isSuspended(port)) {
+                throw new ConnectException("the server is paused");
+            }
         }
     }
 

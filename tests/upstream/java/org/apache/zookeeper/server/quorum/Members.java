@@ -10,6 +10,7 @@ import java.nio.file.StandardOpenOption;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.Map;
+import java.util.Set;
 import java.util.concurrent.ConcurrentHashMap;
 import org.apache.zookeeper.server.ZooKeeperServer;
 import org.apache.zookeeper.server.quorum.QuorumPeer.LearnerType;
@@ -22,6 +23,7 @@ import oxkeeper.Servers;
  */
 public final class Members {
     private static final Map<QuorumPeer, Process> RUNNING = new ConcurrentHashMap<>();
+    private static final Set<QuorumPeer> SUSPENDED = ConcurrentHashMap.newKeySet();
 
     private Members() {
     }
@@ -51,6 +53,17 @@ public final class Members {
         }
     }
 
+    /** Keeps a peer out of elections by pausing its process. */
+    public static void suspend(QuorumPeer peer, boolean suspended) throws IOException, InterruptedException {
+        if (suspended ? SUSPENDED.add(peer) : SUSPENDED.remove(peer)) {
+            new ProcessBuilder("sh", "-c", "kill -s " + (suspended ? "STOP " : "CONT ") + RUNNING.get(peer).pid()).start().waitFor();
+        }
+    }
+
+    public static boolean isSuspended(int clientPort) {
+        return SUSPENDED.stream().anyMatch(peer -> peer.getClientAddress().getPort() == clientPort);
+    }
+
     public static void shutdown(QuorumPeer peer) {
         Servers.stop(RUNNING.remove(peer));
         forgetRole(peer);
@@ -63,7 +76,7 @@ public final class Members {
             return null;
         }
         InetSocketAddress address = peer.getClientAddress();
-        String answer = address == null ? "" : Servers.ask(address, "srvr");
+        String answer = address == null || SUSPENDED.contains(peer) ? "" : Servers.ask(address, "srvr");
         if (answer.contains("Mode: leader")) {
             return ServerState.LEADING;
         }
