@@ -1,15 +1,14 @@
 //! The old leader's side of a transfer: it validates the target, probes the learners, drains them and orders the switch.
 
 use super::message::{Message, SESSIONS_PER_MESSAGE};
-use super::{Phase, Transfer, TransferError, TransferEvent, TransferGoal, is_transfer_packet};
+use super::{Phase, Transfer, TransferError, TransferEvent, TransferGoal};
 use crate::input::Now;
 use crate::output::Outputs;
 use crate::replica::Replica;
 use crate::session::Speaker;
 use crate::state::State;
-use oxkeeper_proto::quorum::Packet;
 use oxkeeper_types::{Millis, ServerId, SessionId, Zxid};
-use oxkeeper_zab::{Input, LearnerReport, LinkId, Zab};
+use oxkeeper_zab::{LearnerReport, LinkId, Zab};
 use std::collections::{BTreeMap, BTreeSet};
 
 #[derive(Debug)]
@@ -37,13 +36,10 @@ struct Progress {
 }
 
 impl Attempt {
-    /// Whether the leader holds this input during the drain. Learners that take no part keep forwarding requests, and
-    /// so do observer masters.
-    pub fn holds(&self, input: &Input) -> bool {
-        let Input::Packet { link, packet: packet @ (Packet::Request { .. } | Packet::Revalidate(_)) } = input else {
-            return false;
-        };
-        !is_transfer_packet(packet) && self.learners.get(link).is_none_or(|progress| progress.drained.is_some())
+    /// Whether the leader holds this learner's requests during the drain. Learners that take no part keep forwarding
+    /// requests, and so do observer masters that are at their limit or run an older release.
+    pub fn holds(&self, link: LinkId) -> bool {
+        self.learners.get(&link).is_none_or(|progress| progress.drained.is_some())
     }
 
     fn has_quorum(&self, zab: &Zab, me: ServerId, learners: &[LearnerReport]) -> bool {
@@ -147,6 +143,9 @@ impl Replica {
     /// The target and the learners with which to continue, or `None` to keep waiting.
     fn decide(&self, now: Now) -> Result<Option<(ServerId, Vec<LinkId>)>, TransferError> {
         let (Phase::Probing(attempt) | Phase::Draining(attempt)) = &self.transfer.phase else { return Ok(None) };
+        if self.transfer.is_overloaded() {
+            return Err(TransferError::Overloaded);
+        }
         let zab = &self.ensemble.as_ref().expect("a leader has peers").zab;
         let is_draining = self.transfer.is_paused();
         let last = if is_draining { zab.last_logged() } else { attempt.probed_at };
@@ -171,7 +170,7 @@ impl Replica {
     fn cancel(&mut self, attempt: &Attempt, was_draining: bool, error: TransferError, out: &mut Outputs) {
         if was_draining {
             attempt.learners.keys().for_each(|link| Message::Resume.send(*link, out));
-            self.transfer.resume();
+            self.transfer.resume(TransferEvent::Cancelled);
         }
         match attempt.requester.zip(attempt.target) {
             Some((link, target)) => Message::Refused { target, error }.send(link, out),

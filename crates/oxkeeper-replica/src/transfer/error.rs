@@ -20,16 +20,28 @@ pub enum TransferError {
     Standalone = 11,
     NotAuthorised = 12,
     LeaderUnsupported = 13,
+    Overloaded = 14,
 }
 
 impl TransferError {
     /// Decodes the errors that a leader sends.
     pub(super) fn from_number(number: i64) -> TransferError {
         use TransferError::*;
-        [UnknownServer, Observer, ZeroWeight, Down, Lagging, Unsupported, NoQuorum, Reconfiguring, InProgress]
-            .into_iter()
-            .find(|error| *error as i64 == number)
-            .unwrap_or(Interrupted)
+        [
+            UnknownServer,
+            Observer,
+            ZeroWeight,
+            Down,
+            Lagging,
+            Unsupported,
+            NoQuorum,
+            Reconfiguring,
+            InProgress,
+            Overloaded,
+        ]
+        .into_iter()
+        .find(|error| *error as i64 == number)
+        .unwrap_or(Interrupted)
     }
 }
 
@@ -49,6 +61,7 @@ impl fmt::Display for TransferError {
             Self::NoQuorum => "too few voters are caught up and responding; check the followers",
             Self::Reconfiguring => "a membership change is in progress; retry when it has finished",
             Self::InProgress => "another transfer is in progress; retry when it has finished",
+            Self::Overloaded => "too many forwarded writes queued up during the pause; retry under a lighter write load",
             Self::NoLeader => "this server has no leader; retry after the election",
             Self::Standalone => "this server is standalone, so there is no leader to move",
             Self::NotAuthorised => "not authorised; authenticate as a user with all permissions on /",

@@ -1,6 +1,6 @@
 //! Transfer messages on the quorum port, and the capability flag that keeps them from peers that would reject them.
 
-use super::{Phase, TransferError, TransferGoal};
+use super::{Phase, TransferError, TransferEvent, TransferGoal};
 use crate::input::Now;
 use crate::output::Outputs;
 use crate::replica::Replica;
@@ -173,7 +173,7 @@ impl Replica {
             Message::Probe { .. } if from_leader && self.peers().zab.is_wounded() => {}
             Message::Probe { attempt } if from_leader => Message::Alive { attempt }.send(link, out),
             Message::Pause { attempt, target } if from_leader && !is_paused => self.pause(attempt, target),
-            Message::Resume if is_paused => self.transfer.resume(),
+            Message::Resume if is_paused => self.transfer.resume(TransferEvent::Cancelled),
             Message::Moved(sessions) if is_paused => self.close_moved(&sessions, out),
             Message::Switch { target } if is_paused => self.switch(state, now, target, out),
             _ => return false,

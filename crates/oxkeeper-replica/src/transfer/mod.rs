@@ -12,19 +12,23 @@ mod request;
 
 pub use error::TransferError;
 pub use message::is_transfer_packet;
+pub use request::FinishedCommand;
 
 use crate::input::{Input, Now};
 use crate::output::Outputs;
 use crate::replica::Replica;
 use crate::state::State;
 use coordinator::Attempt;
-use oxkeeper_types::{Epoch, Millis, ServerId, Zxid};
+use oxkeeper_proto::quorum::Packet;
+use oxkeeper_types::{Epoch, Id, Millis, ServerId, Zxid};
 use oxkeeper_zab::{LinkId, ZabOptions};
 use request::Waiter;
 use std::collections::{BTreeSet, VecDeque};
 
 /// The longest that probing or draining takes. Switching may take twice as long.
 const PHASE_TIME_MAX: Millis = Millis(1000);
+/// Limits the held requests of learners. Their links cannot be stalled like a client's, because they also carry ACKs and PINGs.
+const LEARNER_BYTES_MAX: usize = 8 << 20;
 
 /// The purpose of a transfer.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -42,6 +46,10 @@ pub enum TransferGoal {
 pub enum TransferEvent {
     /// Writes are held. From now on `target` must not turn away learners, which may switch before it does.
     Paused { target: ServerId },
+    /// This server has joined the new epoch with its connections open. `Resumed` follows.
+    Completed,
+    /// The leader gave up before the switch. `Resumed` follows.
+    Cancelled,
     /// Writes continue, under the old or the new leader.
     Resumed,
     /// The pause ended with all client connections closed, as in an election.
@@ -72,11 +80,14 @@ pub(crate) struct Transfer {
     capable: BTreeSet<LinkId>,
     /// Inputs that wait for the pause to end, oldest first.
     held: VecDeque<Input>,
+    /// The size of the learners' requests in `held`.
+    learner_bytes: usize,
     waiter: Option<Waiter>,
     attempts: i64,
     /// Set when something has happened since the last tick.
     due: Option<Millis>,
     events: VecDeque<TransferEvent>,
+    commands: VecDeque<FinishedCommand>,
 }
 
 impl Transfer {
@@ -110,14 +121,17 @@ impl Transfer {
     }
 
     /// Returns the input unless it has to wait.
-    fn admit(&mut self, now: Now, input: Input) -> Option<Input> {
+    fn admit(&mut self, now: Now, input: Input, is_master: bool) -> Option<Input> {
         self.wake(now);
         let must_wait = match &input {
             Input::Submit(request) if self.waiter.as_mut().is_some_and(|waiter| waiter.queues(request)) => return None,
             Input::Submit(_) | Input::Connect { .. } | Input::Disconnected { .. } => {
                 self.is_paused() || !self.held.is_empty()
             }
-            Input::Peer(input) => matches!(&self.phase, Phase::Draining(attempt) if attempt.holds(input)),
+            Input::Peer(oxkeeper_zab::Input::Packet { link, packet }) if self.holds(*link, packet, is_master) => {
+                self.learner_bytes += held_size(packet);
+                true
+            }
             _ => false,
         };
         if !must_wait {
@@ -127,10 +141,38 @@ impl Transfer {
         None
     }
 
-    fn resume(&mut self) {
-        self.phase = Phase::Idle;
-        self.events.push_back(TransferEvent::Resumed);
+    /// Whether the leader or an observer master holds this packet of one of its learners.
+    fn holds(&self, link: LinkId, packet: &Packet, is_master: bool) -> bool {
+        let is_holding = match &self.phase {
+            Phase::Draining(attempt) => attempt.holds(link),
+            Phase::Paused { .. } => true,
+            // A master resumes on a message but replays on the next tick. Nothing may overtake in between.
+            Phase::Idle => is_master && !self.held.is_empty(),
+            Phase::Probing(_) | Phase::Switching { .. } => false,
+        };
+        is_holding && matches!(packet, Packet::Request { .. } | Packet::Revalidate(_)) && !is_transfer_packet(packet)
     }
+
+    fn is_overloaded(&self) -> bool {
+        self.learner_bytes > LEARNER_BYTES_MAX
+    }
+
+    fn take_held(&mut self) -> VecDeque<Input> {
+        self.learner_bytes = 0;
+        std::mem::take(&mut self.held)
+    }
+
+    fn resume(&mut self, outcome: TransferEvent) {
+        self.phase = Phase::Idle;
+        self.events.extend([outcome, TransferEvent::Resumed]);
+    }
+}
+
+/// Includes the queue entry, so that empty requests count too.
+fn held_size(packet: &Packet) -> usize {
+    let Packet::Request { request, auth } = packet else { return size_of::<Input>() };
+    let ids = auth.iter().map(|id| size_of::<Id>() + id.scheme.len() + id.id.len());
+    size_of::<Input>() + request.body.len() + ids.sum::<usize>()
 }
 
 impl Replica {
@@ -155,17 +197,25 @@ impl Replica {
         if let Input::Submit(request) = &input {
             self.touch(request.session, now);
         }
-        self.transfer.admit(now, input)
+        let is_master = self.peers().zab.is_observer_master();
+        self.transfer.admit(now, input, is_master)
     }
 
     fn is_from_non_learner(&mut self, input: &Input) -> bool {
-        matches!(input, Input::Peer(oxkeeper_zab::Input::Packet { link, .. }) if self.peers().zab.learner_of(*link).is_none())
+        let &Input::Peer(oxkeeper_zab::Input::Packet { link, .. }) = input else { return false };
+        let zab = &self.peers().zab;
+        zab.learner_of(link).is_none() && !zab.serves_observer(link)
     }
 
     pub(crate) fn tick_transfer(&mut self, state: &State, now: Now, out: &mut Outputs) {
         match self.transfer.phase {
             Phase::Probing(_) | Phase::Draining(_) => self.coordinate(state, now, out),
-            Phase::Paused { .. } => self.report_drained(state, out),
+            Phase::Paused { .. } => {
+                self.report_drained(state, out);
+                if self.transfer.is_overloaded() {
+                    self.relay_held(state, now, out);
+                }
+            }
             Phase::Switching { deadline, .. } if now.monotonic >= deadline => {
                 self.abort_transfer(out);
                 self.drive_zab(state, now, out, |zab, out| zab.abandon_switch(now.monotonic, out));
@@ -175,8 +225,21 @@ impl Replica {
         self.check_waiter(now);
         self.transfer.due = None;
         if !self.transfer.is_paused() {
-            for input in std::mem::take(&mut self.transfer.held) {
+            for input in self.transfer.take_held() {
                 self.replay(state, now, input, out);
+            }
+        }
+    }
+
+    /// Passes the observers' requests on to the leader, which commits them or cancels the transfer at its own limit.
+    fn relay_held(&mut self, state: &State, now: Now, out: &mut Outputs) {
+        let (relayed, own) = self.transfer.take_held().into_iter().partition(|input| matches!(input, Input::Peer(_)));
+        self.transfer.held = own;
+        for input in relayed {
+            if !self.is_from_non_learner(&input)
+                && let Input::Peer(input) = input
+            {
+                self.on_peer(state, now, input, out);
             }
         }
     }

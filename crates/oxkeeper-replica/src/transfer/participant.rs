@@ -108,7 +108,7 @@ impl Replica {
                     None => self.options.leader_serves,
                 };
                 if is_next_epoch && can_serve {
-                    self.transfer.resume();
+                    self.transfer.resume(TransferEvent::Completed);
                     self.report_sessions(out);
                 } else {
                     self.abort_transfer(out);
@@ -125,7 +125,7 @@ impl Replica {
             self.leave_clients(out);
         }
         self.transfer.phase = Phase::Idle;
-        for input in std::mem::take(&mut self.transfer.held) {
+        for input in self.transfer.take_held() {
             if let Input::Connect { conn, .. } = input {
                 out.controls.push(Control::Close { conn, reason: CloseReason::NotServing });
             }

@@ -11,10 +11,21 @@ use crate::output::Outputs;
 use crate::replica::Replica;
 use crate::state::State;
 use oxkeeper_proto::jute::{Reader, Writer};
-use oxkeeper_types::{Millis, Perms, ServerId};
+use oxkeeper_types::{Id, Millis, Perms, ServerId, SessionId};
+use std::sync::Arc;
 
 /// Covers all phases, and an election if the transfer falls back to one.
 const WAIT_MAX: Millis = Millis(10_000);
+
+/// A client's `move-leader` command and its result, for the audit log and metrics.
+#[derive(Clone, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub struct FinishedCommand {
+    pub session: SessionId,
+    pub auth: Arc<[Id]>,
+    pub target: ServerId,
+    pub result: Result<(), TransferError>,
+}
 
 /// The request whose result this server owes.
 #[derive(Debug)]
@@ -40,9 +51,9 @@ impl Waiter {
 impl Transfer {
     pub(super) fn finish(&mut self, goal: TransferGoal, result: Result<ServerId, TransferError>) {
         let Some(mut waiter) = self.waiter.take_if(|waiter| waiter.goal == goal) else { return };
-        match waiter.requests.first_mut() {
-            Some(command) => set_result(command, result),
-            None => self.events.push_back(TransferEvent::Finished(result)),
+        match (waiter.requests.first_mut(), goal) {
+            (Some(command), TransferGoal::Server(target)) => self.set_result(command, target, result.map(drop)),
+            _ => self.events.push_back(TransferEvent::Finished(result)),
         }
         self.held.extend(waiter.requests.into_iter().map(Input::Submit));
     }
@@ -53,13 +64,19 @@ impl Transfer {
             waiter.has_role_changed = true;
         }
     }
-}
 
-/// Turns the command into an ordinary `sync`, whose response echoes the result in request order.
-fn set_result(command: &mut Submitted, result: Result<ServerId, TransferError>) {
-    let mut body = Vec::new();
-    Writer::new(&mut body).string(&result.map_or_else(|error| format!("error: {error}"), |_| "ok".to_owned()));
-    command.body = body.into();
+    /// Turns the command into an ordinary `sync`, whose response echoes the result in request order.
+    fn set_result(&mut self, command: &mut Submitted, target: ServerId, result: Result<(), TransferError>) {
+        let mut body = Vec::new();
+        Writer::new(&mut body).string(&result.map_or_else(|error| format!("error: {error}"), |()| "ok".to_owned()));
+        command.body = body.into();
+        self.commands.push_back(FinishedCommand {
+            session: command.session,
+            auth: command.auth.clone(),
+            target,
+            result,
+        });
+    }
 }
 
 fn parse_command(body: &[u8]) -> Option<ServerId> {
@@ -67,6 +84,11 @@ fn parse_command(body: &[u8]) -> Option<ServerId> {
 }
 
 impl Replica {
+    /// The next client command that has its result. The I/O layer takes them all after each step.
+    pub fn next_finished_command(&mut self) -> Option<FinishedCommand> {
+        self.transfer.commands.pop_front()
+    }
+
     /// Starts a transfer for an authorised caller. Returns the result, or `None` if [`TransferEvent::Finished`] will.
     pub fn transfer_leadership(
         &mut self,
@@ -118,7 +140,7 @@ impl Replica {
             self.transfer.waiter.as_mut().expect("the transfer has started").requests.push(request);
             return None;
         };
-        set_result(&mut request, result);
+        self.transfer.set_result(&mut request, target, result.map(drop));
         Some(request)
     }
 

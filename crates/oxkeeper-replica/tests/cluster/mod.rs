@@ -58,6 +58,8 @@ pub struct Cluster {
     pub options: Options,
     /// Local sessions on the next server that starts, with or without upgrading.
     pub local_sessions: Option<bool>,
+    /// Whether the next server that starts has `observerMasterPort`.
+    pub observer_masters: bool,
     /// By the files of the next server that starts.
     pub ensemble: Ensemble,
     events: VecDeque<(i64, Event)>,
@@ -98,6 +100,7 @@ impl Cluster {
             servers: BTreeMap::new(),
             options,
             local_sessions: None,
+            observer_masters: false,
             ensemble: ensemble(voters, observers),
             events: VecDeque::new(),
             links: BTreeMap::new(),
@@ -139,6 +142,9 @@ impl Cluster {
         let mut replica = Replica::of_ensemble(options, zab, durable, &state, 0, false, self.now);
         if let Some(upgrading) = self.local_sessions {
             replica.enable_local_sessions(upgrading);
+        }
+        if self.observer_masters {
+            replica.enable_observer_masters(0);
         }
         let mut server = Server {
             replica,

@@ -171,3 +171,27 @@ fn local_sessions_survive_a_leader_transfer_at_any_point() {
         }
     }
 }
+
+#[test]
+fn a_local_session_that_times_out_during_a_transfer_expires_after_it_unless_its_client_is_back() {
+    // The frozen observer makes the drain last a second. The frozen target also cancels the transfer.
+    for (id, frozen, leader) in [(1, 4, 1), (2, 4, 1), (LEADER, 4, 1), (2, 1, LEADER), (LEADER, 1, LEADER)] {
+        let mut c = cluster(Some(true), Some(true));
+        let [silent, writing, returning] = [(); 3].map(|()| c.session(id));
+        let deadline = c.servers[&id].replica.local_sessions().unwrap()[0].0;
+        c.run_until("the last moment", |c| c.now.monotonic >= deadline - Millis(100));
+        let operator = c.client(LEADER);
+        transfer::transfer_until(&mut c, LEADER, operator, 1, transfer::PAUSE);
+        c.frozen = Some(frozen);
+        c.run_until("the timeout", |c| c.now.monotonic >= deadline + Millis(800));
+        c.input(id, Input::Tick);
+        assert_eq!(c.got(id, silent.0), []);
+
+        c.send(id, writing.0, 1, CREATE, |w| node("/a", 0).write(w));
+        assert!(resumes(&mut c, id, returning.1, returning.2));
+        assert_eq!((c.leader(), c.got(id, silent.0)), (Some(leader), &[Got::Closed][..]));
+        assert!(!resumes(&mut c, id, silent.1, silent.2));
+        c.run_until("the write", |c| !c.got(id, writing.0).is_empty());
+        assert!(matches!(c.got(id, writing.0), [Got::Frame { error: 0, .. }]));
+    }
+}

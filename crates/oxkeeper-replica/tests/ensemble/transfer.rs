@@ -1,9 +1,14 @@
 //! Leader transfer: kept connections, refusals, fallbacks and peers without the feature.
 
 use super::*;
-use oxkeeper_replica::transfer::is_transfer_packet;
+use oxkeeper_proto::client::ReconfigRequest;
+use oxkeeper_replica::transfer::{TransferError, TransferEvent, TransferGoal, is_transfer_packet};
+use oxkeeper_types::ensemble::Ensemble;
+use oxkeeper_types::{OpCode, ServerId};
 
-const PAUSE: i32 = 7;
+const DRAINED: i32 = 4;
+pub const PAUSE: i32 = 7;
+const RESUME: i32 = 8;
 const SWITCH: i32 = 10;
 
 fn move_leader(c: &mut Cluster, via: i64, conn: ConnId, target: i64) -> String {
@@ -13,12 +18,17 @@ fn move_leader(c: &mut Cluster, via: i64, conn: ConnId, target: i64) -> String {
 }
 
 /// Starts a transfer and runs until the leader has sent a message of this type.
-fn transfer_until(c: &mut Cluster, via: i64, conn: ConnId, target: i64, kind: i32) {
+pub fn transfer_until(c: &mut Cluster, via: i64, conn: ConnId, target: i64, kind: i32) {
     c.sent.clear();
     c.send(via, conn, 1, SYNC, |w| w.string(&format!("move-leader {target}")));
-    let is_it =
-        |p: &Packet| is_transfer_packet(p) && matches!(p, Packet::Request { request, .. } if request.xid.0 == kind);
-    c.run_until("the transfer message", |c| c.sent.iter().any(|(_, _, packet)| is_it(packet)));
+    c.run_until("the transfer message", |c| senders(c, kind).next().is_some());
+}
+
+fn senders(c: &Cluster, kind: i32) -> impl Iterator<Item = i64> {
+    let is_it = move |p: &Packet| {
+        is_transfer_packet(p) && matches!(p, Packet::Request { request, .. } if request.xid.0 == kind)
+    };
+    c.sent.iter().filter(move |(.., packet)| is_it(packet)).map(|(from, ..)| *from)
 }
 
 fn write(c: &mut Cluster, id: i64, conn: ConnId, xid: i32) {
@@ -157,4 +167,133 @@ fn a_target_that_hangs_at_the_switch_is_replaced_within_sync_limit() {
     c.run_until("a new leader", |c| c.leader().is_some());
     assert!(c.now.monotonic - start < Millis(3000));
     assert_eq!(c.got(leader, operator), [Got::Closed]);
+}
+
+/// Three voters, led by server 3, and the observers from server 4 on.
+fn configured(observers: i64, configure: impl FnOnce(&mut Cluster)) -> Cluster {
+    let mut c = Cluster::new(3, observers);
+    configure(&mut c);
+    for id in 1..=3 + observers {
+        c.start(id);
+        if id >= 3 {
+            all_serve(&mut c);
+        }
+    }
+    assert_eq!(c.leader(), Some(3));
+    c
+}
+
+/// Also returns the master of observer 4, and the other follower.
+fn with_observer_master() -> (Cluster, i64, i64) {
+    let c = configured(1, |c| c.observer_masters = true);
+    let master = c.sent.iter().rfind(|(from, ..)| *from == 4).unwrap().1;
+    assert_ne!(master, 3);
+    (c, master, 3 - master)
+}
+
+fn events(c: &mut Cluster, id: i64) -> Vec<TransferEvent> {
+    std::iter::from_fn(|| c.servers.get_mut(&id).unwrap().replica.next_transfer_event()).collect()
+}
+
+fn result(c: &mut Cluster, via: i64, operator: ConnId) -> Result<(), TransferError> {
+    responses(c, via, operator, 1);
+    c.servers.get_mut(&via).unwrap().replica.next_finished_command().unwrap().result
+}
+
+#[test]
+fn continuous_writes_through_an_observer_master_do_not_cancel_a_transfer() {
+    let (mut c, master, _) = with_observer_master();
+    let (operator, writer) = (c.client(3), c.client(4));
+    transfer_until(&mut c, 3, operator, master, PAUSE);
+    // At each tick, the master has yet to apply the last write that it relayed.
+    c.behind = Some(master);
+    for xid in 1..200 {
+        if senders(&c, SWITCH).next().is_some() {
+            break;
+        }
+        c.apply(master);
+        write(&mut c, 4, writer, xid);
+        let now = c.now.monotonic;
+        c.run_until("a tick", |c| c.now.monotonic > now);
+    }
+    c.behind = None;
+    assert_eq!((result(&mut c, 3, operator), c.leader()), (Ok(()), Some(master)));
+    assert_eq!(events(&mut c, master)[1..], [TransferEvent::Completed, TransferEvent::Resumed]);
+    all_serve(&mut c);
+    assert_eq!(c.got(4, writer), [Got::Closed]);
+    assert!(c.servers.values().all(|server| server.state.tree.node("/").unwrap().data() != Some(b"x")));
+}
+
+#[test]
+fn a_cancelled_transfer_relays_the_requests_of_observers_in_order() {
+    let (mut c, master, target) = with_observer_master();
+    let (operator, writer, (_, session, password)) = (c.client(3), c.client(4), c.session(3));
+    transfer_until(&mut c, 3, operator, target, PAUSE);
+    c.frozen = Some(target);
+    write(&mut c, 4, writer, 1);
+    c.send(4, writer, 2, SYNC, |w| w.string("/"));
+    let moved = c.open(4, session, password);
+    c.run_until("the cancellation", |c| senders(c, RESUME).next().is_some());
+    assert_eq!(c.servers[&master].replica.held_inputs(), 3);
+    // This one reaches the master between the cancellation and the replay.
+    write(&mut c, 4, writer, 3);
+    assert_eq!(responses(&mut c, 4, writer, 3), [(1, 1), (2, 1), (3, 1)]);
+    assert_eq!(c.got(4, moved), [Got::Connected { session, password }]);
+    assert_eq!(events(&mut c, master)[1..], [TransferEvent::Cancelled, TransferEvent::Resumed]);
+}
+
+#[test]
+fn too_many_held_requests_of_learners_cancel_the_transfer_and_are_all_committed() {
+    let legacy = configured(1, |c| c.legacy = vec![1]);
+    let (relaying, master, other) = with_observer_master();
+    for (mut c, writes_to, via, target) in [(legacy, 1, 4, 2), (relaying, 4, master, other)] {
+        let (operator, writer) = (c.client(via), c.client(writes_to));
+        transfer_until(&mut c, via, operator, target, PAUSE);
+        c.frozen = Some(target);
+        c.run_until("the drain", |c| senders(c, DRAINED).any(|from| from == via));
+        let data = vec![0; 1_000_000];
+        for xid in 1..=9 {
+            assert_eq!(senders(&c, RESUME).count(), 0, "below the limit");
+            let request = SetDataRequest { path: "/".into(), data: Some(&data), version: xid - 1 };
+            c.send(writes_to, writer, xid, SET, |w| request.write(w));
+            let now = c.now.monotonic;
+            c.run_until("a tick", |c| c.now.monotonic > now);
+        }
+        assert_eq!(result(&mut c, via, operator), Err(TransferError::Overloaded));
+        assert_eq!(responses(&mut c, writes_to, writer, 9), (1..=9).map(|xid| (xid, 1)).collect::<Vec<_>>());
+        assert!(move_leader(&mut c, via, operator, target).contains("lagging"), "the next attempt counts from zero");
+    }
+}
+
+#[test]
+fn a_target_of_weight_zero_is_refused() {
+    let mut c = configured(0, |c| {
+        let text = format!("group.1=1:2:3\nweight.1=0\n{}", c.ensemble);
+        c.ensemble = Ensemble::from_text(&text, Default::default()).unwrap();
+    });
+    for via in 1..=3 {
+        let conn = c.client(via);
+        assert!(move_leader(&mut c, via, conn, 1).contains("weight 0"));
+        assert_eq!((c.leader(), events(&mut c, via)), (Some(3), vec![]));
+    }
+    let conn = c.client(1);
+    assert_eq!(move_leader(&mut c, 1, conn, 2), "ok");
+}
+
+#[test]
+fn a_transfer_is_refused_until_a_pending_reconfiguration_is_committed() {
+    for via in [1, 3] {
+        let mut c = configured(1, |c| (c.options.reconfig_enabled, c.options.skip_acl) = (true, true));
+        let (admin, operator) = (c.client(3), c.client(via));
+        let request =
+            ReconfigRequest { joining: None, leaving: Some("4".into()), new_members: None, config_version: -1 };
+        c.send(3, admin, 1, OpCode::Reconfig.number(), |w| request.write(w));
+        let leader = &mut c.servers.get_mut(&3).unwrap().replica;
+        let stop = leader.transfer_leadership(c.now, TransferGoal::Shutdown, &mut Default::default());
+        assert_eq!(stop, Some(Err(TransferError::Reconfiguring)));
+        assert!(move_leader(&mut c, via, operator, 2).contains("membership change"));
+        assert_eq!(responses(&mut c, 3, admin, 1), [(1, 1)]);
+        assert_eq!(move_leader(&mut c, via, operator, 2), "ok");
+        assert_eq!(events(&mut c, via)[0], TransferEvent::Paused { target: ServerId(2) });
+    }
 }
