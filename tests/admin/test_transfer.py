@@ -1,5 +1,6 @@
 """Leader transfer over HTTP, in the shell and on a clean stop."""
 
+import re
 import signal
 import subprocess
 
@@ -30,6 +31,45 @@ def shell(server, *lines):
 
 def leader(server):
     return server.command("leader").json.get("leader_id")
+
+
+def transfers(server):
+    """The results that this server has counted."""
+    text = server.request("/metrics").expect(200).body.decode()
+    counts = re.findall(r'oxkeeper_leader_transfers_total\{result="(\w+)"\} (\d+)', text)
+    return {result: int(count) for result, count in counts if count != "0"}
+
+
+def audited(server):
+    lines = (server.dir / "zookeeper_audit.log").read_text().split("\n")[:-1]
+    return [re.sub(r"0x\w+", "ID", line.partition(": ")[2]).split("\t") for line in lines if "moveLeader" in line]
+
+
+def test_transfers_are_counted_and_audited(scope):
+    servers = ensemble(scope, 3, "audit.enable=true")
+    first, second = start_all(servers[:2])
+    first.client().protect_root((31, "digest", digest("root")), (15, "world", "anyone"))
+    equal(leader(first), 2)
+    move(first, 1, {}).expect(401)
+    move(first, 1, {"Authorization": "digest eve:wrong"}).expect(403)
+    move(first, 9).expect(400)
+    move(first, 1).expect(200)
+    shell(first, "move-leader 2")
+    shell(first, "addauth digest root:secret", "move-leader 2")
+    expected = [
+        [*session, f"user={HOST}{user}", f"ip={HOST}", "operation=moveLeader", f"target={target}", f"result={result}"]
+        for session, user, target, result in [
+            ([], "", 1, "failure"),
+            ([], ",eve", 1, "failure"),
+            ([], ",root", 9, "failure"),
+            ([], ",root", 1, "success"),
+            (["session=ID"], "", 2, "failure"),
+            (["session=ID"], ",root", 2, "success"),
+        ]
+    ]
+    wait("the audit records", lambda: len(audited(first)) >= len(expected))
+    equal((audited(first), audited(second)), (expected, []))
+    equal((transfers(first), transfers(second)), ({"completed": 2, "refused": 4}, {"completed": 2}))
 
 
 def test_transfer_keeps_connections(scope):
@@ -90,6 +130,7 @@ def test_transfer_to_a_dedicated_leader(scope):
     move(servers[target - 1], target).expect(200)
     servers[target - 1].request("/readyz").expect(503, "leaderServes=no")
     servers[old - 1].client().create("/served")
+    equal(transfers(servers[target - 1]), {"disconnected": 1})
 
 
 def check_mixed_ensemble(scope, program):

@@ -165,7 +165,7 @@ impl<R: StateMachine + 'static> CoreLoop<R> {
         self.ask_disk();
         // Now they count as what the disk is to write.
         serving.history.backlog.shrink(submitted_bytes);
-        self.transfers.take_events(&self.share.queue.transfer, &mut self.replica, serving.options.server, now);
+        self.transfers.take_events(&self.share, &mut self.replica, now);
         self.transfers.limit_held(&self.share.queue.transfer, submitted_bytes);
         self.tell_of_quotas(now.monotonic);
         self.deliver();

@@ -2,7 +2,7 @@
 
 use oxkeeper_replica::report::{Report, WriteStats};
 use oxkeeper_replica::session::ExpiryBuckets;
-use oxkeeper_replica::transfer::{TransferError, TransferEvent, TransferGoal};
+use oxkeeper_replica::transfer::{FinishedCommand, TransferError, TransferEvent, TransferGoal};
 use oxkeeper_replica::{Input, Now, Outputs, Replica, State, WatchTable};
 use oxkeeper_types::{Millis, ServerId};
 
@@ -28,6 +28,9 @@ pub trait StateMachine: Send {
         Some(Err(TransferError::Unsupported))
     }
     fn next_transfer_event(&mut self) -> Option<TransferEvent> {
+        None
+    }
+    fn next_finished_command(&mut self) -> Option<FinishedCommand> {
         None
     }
     fn local_sessions(&self) -> Option<ExpiryBuckets> {
@@ -70,6 +73,9 @@ impl StateMachine for Replica {
     }
     fn next_transfer_event(&mut self) -> Option<TransferEvent> {
         self.next_transfer_event()
+    }
+    fn next_finished_command(&mut self) -> Option<FinishedCommand> {
+        self.next_finished_command()
     }
     fn local_sessions(&self) -> Option<ExpiryBuckets> {
         self.local_sessions()

@@ -1,13 +1,15 @@
 //! Passes transfer requests to the replica, and logs and reports their progress.
 
+use crate::core::event_loop::CoreShare;
 use crate::core::state_machine::StateMachine;
+use crate::observability::audit_log::MoveLeader;
 use crate::shared::transfer::{TransferMailbox, TransferResult};
 use crate::util::lock::lock;
-use oxkeeper_machine::sync::atomic::Ordering::SeqCst;
+use oxkeeper_machine::sync::atomic::Ordering::{Relaxed, SeqCst};
 use oxkeeper_machine::sync::mpsc::Sender;
-use oxkeeper_replica::transfer::TransferEvent;
+use oxkeeper_replica::transfer::{FinishedCommand, TransferEvent};
 use oxkeeper_replica::{Now, Outputs};
-use oxkeeper_types::{Millis, ServerId};
+use oxkeeper_types::Millis;
 use std::collections::VecDeque;
 
 /// Held writes are proposed at once, so those of all servers together must fit a follower's send queue.
@@ -35,22 +37,35 @@ impl Transfers {
     }
 
     /// Runs before the round's packets are sent.
-    pub fn take_events(&mut self, mailbox: &TransferMailbox, replica: &mut impl StateMachine, me: ServerId, now: Now) {
+    pub fn take_events(&mut self, share: &CoreShare, replica: &mut impl StateMachine, now: Now) {
+        let (mailbox, metrics) = (&share.queue.transfer, &share.metrics.quorum.transfers);
+        while let Some(FinishedCommand { session, auth, target, result, .. }) = replica.next_finished_command() {
+            metrics.count_request(result);
+            if let Some(audit) = &share.audit {
+                audit.move_leader(
+                    now.wall,
+                    MoveLeader { session: Some(session), auth, target, succeeded: result.is_ok() },
+                );
+            }
+        }
         while let Some(event) = replica.next_transfer_event() {
             let paused_ms = (now.monotonic - self.paused_at).0;
             match event {
                 TransferEvent::Paused { target } => {
                     self.paused_at = now.monotonic;
                     self.held_bytes.get_or_insert(0);
-                    mailbox.is_target.store(target == me, SeqCst);
+                    mailbox.is_target.store(target == share.serving.options.server, SeqCst);
                     tracing::info!("leader transfer to server {}: pausing writes", target.0);
                 }
+                TransferEvent::Completed => drop(metrics.completed.fetch_add(1, Relaxed)),
+                TransferEvent::Cancelled => drop(metrics.cancelled.fetch_add(1, Relaxed)),
                 TransferEvent::Resumed => {
                     self.held_bytes = None;
                     mailbox.is_target.store(false, SeqCst);
                     tracing::info!("leader transfer: writes resumed after {paused_ms} ms; clients stayed connected");
                 }
                 TransferEvent::Disconnected => {
+                    metrics.disconnected.fetch_add(1, Relaxed);
                     self.held_bytes = None;
                     mailbox.is_target.store(false, SeqCst);
                     tracing::warn!("leader transfer: closed the client connections after {paused_ms} ms");

@@ -9,10 +9,17 @@ use oxkeeper_types::{Id, Perms, Zxid};
 use std::net::IpAddr;
 
 pub(super) fn authorise(app: &App, caller: &Caller, headers: &HeaderMap) -> Result<(), Failure> {
+    require_admin(app, &authenticate(app, caller, headers)?)
+}
+
+pub(super) fn authenticate(app: &App, caller: &Caller, headers: &HeaderMap) -> Result<Vec<Id>, Failure> {
     let unauthorised = |reason| Failure::new(StatusCode::UNAUTHORIZED, reason);
     let header =
         headers.get(header::AUTHORIZATION).ok_or_else(|| unauthorised("Auth info is missing for the command"))?;
-    let ids = identities(app, caller, headers, header.as_bytes()).ok_or_else(|| unauthorised("Not authenticated"))?;
+    identities(app, caller, headers, header.as_bytes()).ok_or_else(|| unauthorised("Not authenticated"))
+}
+
+pub(super) fn require_admin(app: &App, ids: &[Id]) -> Result<(), Failure> {
     let server = &app.backend.reporter.serving;
     let state = server.handover.read();
     // A degraded member has an empty tree, whose open ACL is not the ensemble's.
@@ -22,7 +29,7 @@ pub(super) fn authorise(app: &App, caller: &Caller, headers: &HeaderMap) -> Resu
             "this server has no data, so it cannot check the ACL of /",
         ));
     };
-    let grants = |permission| auth::allowed(&server.options, Some(root.acl()), permission, &ids);
+    let grants = |permission| auth::allowed(&server.options, Some(root.acl()), permission, ids);
     if [Perms::READ, Perms::WRITE, Perms::CREATE, Perms::DELETE, Perms::ADMIN].into_iter().all(grants) {
         Ok(())
     } else {

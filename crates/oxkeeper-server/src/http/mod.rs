@@ -18,6 +18,7 @@ pub use options::HttpOptions;
 
 use crate::admin::ServerInfo;
 use crate::admin::report::Reporter;
+use crate::observability::audit_log::AuditQueue;
 use crate::peer::shared::PeerShared;
 use crate::shared::history::StorageContext;
 use oxkeeper_machine::sync::Arc;
@@ -36,6 +37,7 @@ pub(crate) struct Backend {
     pub info: ServerInfo,
     pub storage: StorageContext,
     pub peers: Option<Arc<PeerShared>>,
+    pub audit: Option<Arc<AuditQueue>>,
 }
 
 /// The state of all request handlers.

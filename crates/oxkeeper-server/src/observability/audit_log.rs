@@ -12,9 +12,10 @@ use oxkeeper_machine::sync::atomic::Ordering::Relaxed;
 use oxkeeper_machine::sync::{Arc, Condvar, Mutex, PoisonError};
 use oxkeeper_machine::time::{Duration, Instant};
 use oxkeeper_replica::audit::AuditRecord;
+use oxkeeper_replica::auth::joined_user_names;
 use oxkeeper_replica::options::AuthOptions;
 use oxkeeper_types::limits::AUDIT_BYTES_MAX;
-use oxkeeper_types::{CreateMode, Millis, Perms};
+use oxkeeper_types::{CreateMode, Id, Millis, Perms, ServerId, SessionId};
 use std::path::PathBuf;
 
 /// The reference's file has this size when it is put aside, and ten of them are kept.
@@ -38,6 +39,16 @@ pub struct AuditOptions {
 enum Entry {
     Record(AuditRecord),
     Server(ServerEvent),
+    MoveLeader(MoveLeader),
+}
+
+/// A request for a leader transfer.
+pub(crate) struct MoveLeader {
+    /// `None` for an HTTP request.
+    pub session: Option<SessionId>,
+    pub auth: Arc<[Id]>,
+    pub target: ServerId,
+    pub succeeded: bool,
 }
 
 /// What a server says of itself.
@@ -74,19 +85,28 @@ impl AuditQueue {
 
     /// Takes all of `records`, or drops what there is no room for.
     pub fn put(&self, at: Millis, records: &mut Vec<AuditRecord>) {
-        if records.is_empty() {
-            return;
+        if !records.is_empty() {
+            self.enqueue(at, records.drain(..).map(|record| (record.size(), Entry::Record(record))));
         }
+    }
+
+    pub(crate) fn move_leader(&self, at: Millis, request: MoveLeader) {
+        let size = size_of::<Entry>() + request.auth.iter().map(|id| id.id.len()).sum::<usize>();
+        self.enqueue(at, [(size, Entry::MoveLeader(request))]);
+    }
+
+    /// Each entry comes with its size in bytes.
+    fn enqueue(&self, at: Millis, entries: impl IntoIterator<Item = (usize, Entry)>) {
         let mut waiting = lock(&self.waiting);
         let mut dropped = 0;
-        for record in records.drain(..) {
-            let bytes = waiting.bytes + record.size();
+        for (size, entry) in entries {
+            let bytes = waiting.bytes + size;
             if bytes > AUDIT_BYTES_MAX {
                 dropped += 1;
                 continue;
             }
             waiting.bytes = bytes;
-            waiting.entries.push((at, Entry::Record(record)));
+            waiting.entries.push((at, entry));
         }
         let sleeping = std::mem::take(&mut waiting.sleeping);
         drop(waiting);
@@ -214,6 +234,7 @@ impl Lines {
     fn write(&self, at: Millis, entry: &Entry, out: &mut String) {
         match entry {
             Entry::Record(record) => self.write_record(at, record, out),
+            Entry::MoveLeader(request) => self.write_move_leader(at, request, out),
             Entry::Server(event) => {
                 let (operation, result) = match event {
                     ServerEvent::Started => ("serverStart", "success"),
@@ -248,6 +269,17 @@ impl Lines {
             let acl = acl.iter().map(|acl| format!("{}:{}:{}", acl.id.scheme, acl.id.id, letters(acl.perms)));
             field("acl", &acl.collect::<String>(), out);
         }
+        end(result, out);
+    }
+
+    fn write_move_leader(&self, at: Millis, request: &MoveLeader, out: &mut String) {
+        let result = if request.succeeded { "success" } else { "failure" };
+        self.begin(at, result, out);
+        request.session.iter().for_each(|session| field("session", &session.to_string(), out));
+        joined_user_names(&self.auth, &request.auth).iter().for_each(|users| field("user", users, out));
+        request.auth.iter().find(|id| id.scheme == "ip").iter().for_each(|ip| field("ip", &ip.id, out));
+        field("operation", "moveLeader", out);
+        field("target", &request.target.0.to_string(), out);
         end(result, out);
     }
 
@@ -307,7 +339,6 @@ fn os_user() -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use oxkeeper_types::{Id, SessionId};
 
     fn record(znode: String) -> AuditRecord {
         AuditRecord {
@@ -353,7 +384,7 @@ mod tests {
     fn size(entry: &Entry) -> usize {
         match entry {
             Entry::Record(record) => record.znode.as_ref().unwrap().len(),
-            Entry::Server(_) => 0,
+            Entry::Server(_) | Entry::MoveLeader(_) => 0,
         }
     }
 }

@@ -118,10 +118,16 @@ impl Context {
         thread::spawn("scrub", move || scrub_thread::run(disk, &files.dirs, core, metrics, rate)).map(drop)
     }
 
-    pub fn http_backend(&self, port: &Arc<ClientPort>, info: &ServerInfo, peers: Option<&Arc<PeerShared>>) -> Backend {
+    pub fn http_backend(
+        &self,
+        port: &Arc<ClientPort>,
+        info: &ServerInfo,
+        peers: Option<&Arc<PeerShared>>,
+        audit: Option<&Arc<AuditQueue>>,
+    ) -> Backend {
         let Context { server, storage, core, metrics, .. } = self.clone();
         let reporter = Arc::new(Reporter { serving: server, port: port.clone(), core, metrics });
-        Backend { reporter, info: info.clone(), storage, peers: peers.cloned() }
+        Backend { reporter, info: info.clone(), storage, peers: peers.cloned(), audit: audit.cloned() }
     }
 
     pub fn start_admin(&self, port: &Arc<ClientPort>, info: ServerInfo, commands: Receiver<Command>) -> io::Result<()> {

@@ -156,7 +156,7 @@ fn start_components<R: StateMachine + 'static>(
     let core_thread = context.start_core(replica, &client_ports.port, snapshots, peers, audit.as_ref())?;
     context.start_pause_monitor(stall_watch)?;
     context.start_scrubber()?;
-    let backend = || context.http_backend(&client_ports.port, &info, peers);
+    let backend = || context.http_backend(&client_ports.port, &info, peers, audit.as_ref());
     let http = http.map(|options| HttpServer::start(options, backend(), restored)).transpose()?;
     if let Some((ensemble, peers)) = ensemble.zip(peers) {
         restore_poll::start(peers, data_state, &ensemble.zab.ensemble)?;

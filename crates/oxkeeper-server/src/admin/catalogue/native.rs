@@ -65,6 +65,13 @@ pub(super) const METRICS: &[Metric] = &[
     .by("server")
     .only(Scope::Leader),
     metric(
+        "oxkeeper_leader_transfers_total",
+        "Leader transfers by their result on this server: completed, cancelled, disconnected or refused.",
+        Source::CounterSet(|s, emit| s.metrics.quorum.transfers.by_result(emit)),
+    )
+    .by("result")
+    .only(Scope::Ensemble),
+    metric(
         "oxkeeper_snapshot_failures_total",
         "Background snapshots that failed.",
         Counter(|s| s.metrics.core.snapshot_errors.load(Relaxed)),

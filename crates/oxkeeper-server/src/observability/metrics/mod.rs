@@ -6,6 +6,7 @@ pub(crate) mod groups;
 pub(crate) mod histogram;
 pub(crate) mod send_queue;
 mod summary;
+mod transfers;
 pub(crate) mod window;
 
 pub use summary::{Summary, SummaryView};
