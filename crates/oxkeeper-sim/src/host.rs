@@ -15,6 +15,7 @@ use oxkeeper_replica::output::Mode;
 use oxkeeper_server::run;
 use oxkeeper_server::settings::Settings;
 use oxkeeper_storage::fault_disk::FaultDisk;
+use oxkeeper_storage::last_synced::LastSynced;
 use oxkeeper_storage::log::LogReader;
 use oxkeeper_storage::names::list_snapshots;
 use oxkeeper_storage::snapshot::{SnapshotOptions, write_snapshot};
@@ -167,6 +168,8 @@ pub struct Running {
     pub ended: BTreeSet<LinkId>,
     /// A file that a fault deleted while this process was running.
     pub(crate) lost_file: Option<String>,
+    /// On a host with corrupt files: the `.lastSynced` record before recovery, which a degraded start must keep.
+    pub(crate) last_synced: Option<LastSynced>,
 }
 
 impl Default for Running {
@@ -174,6 +177,7 @@ impl Default for Running {
         Running {
             server: None,
             lost_file: None,
+            last_synced: None,
             outcome: Outcome::default(),
             mode: Mode::Looking,
             shadow: Shadow::default(),

@@ -10,6 +10,7 @@ use oxkeeper_proto::quorum::Packet;
 use oxkeeper_replica::Control;
 use oxkeeper_replica::output::{Mode, PeerOutput};
 use oxkeeper_replica::transfer::TransferEvent;
+use oxkeeper_storage::last_synced::LastSynced;
 use oxkeeper_storage::wound;
 use oxkeeper_types::persist::{Persist, Persisted};
 use oxkeeper_types::{Epoch, OpCode, Zxid};
@@ -34,6 +35,14 @@ impl World {
             });
             if !host.is_damaged && wound::is_wounded(&host.disk, &host.dirs) {
                 check.fail("recovery", format!("server {} takes what a crash has left for damage", h + 1));
+            }
+            if let Some(before) = running.last_synced.take().filter(|_| last == Zxid::NONE)
+                && LastSynced::read(&host.disk, &host.dirs).is_some_and(|after| after.last < before.last)
+            {
+                check.fail(
+                    "Durability",
+                    format!("degraded server {} forgets that it had synced {}", h + 1, before.last),
+                );
             }
             return check.on_start(h, last, &running.shadow.zxids);
         }
@@ -74,6 +83,8 @@ impl World {
             }
             Seen::Asked { asked, persists, is_closed } if !is_closed => check.on_request(h, &asked, &persists),
             Seen::Asked { .. } => {}
+            // An observer master must respond in arrival order, whether or not it holds the request.
+            Seen::Held(_) if running.mode == Mode::Follower => {}
             Seen::Held(link) => check.on_request_held(h, link),
             Seen::Transfer(event) => {
                 trace.note(*now, who, "transfer", &[], || format!("{event:?}"));

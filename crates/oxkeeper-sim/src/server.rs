@@ -11,6 +11,7 @@ use crate::world::{Crash, Event, World};
 use oxkeeper_machine::process::BEGINS_ANEW;
 use oxkeeper_server::startup;
 use oxkeeper_storage::fault_disk::Loss;
+use oxkeeper_storage::last_synced::LastSynced;
 use oxkeeper_zab::Members;
 use std::io::ErrorKind;
 use std::net::{IpAddr, SocketAddr};
@@ -50,7 +51,8 @@ impl World {
         if let Err(error) = host.spoil_start(&self.options) {
             return self.start_failed(h, &error.to_string());
         }
-        let running = Running::default();
+        let last_synced = host.is_damaged.then(|| LastSynced::read(&host.disk, &host.dirs)).flatten();
+        let running = Running { last_synced, ..Running::default() };
         let (outcome, disk) = (running.outcome.clone(), Arc::new(host.paced_disk(self.options.planted)));
         host.running = Some(running);
         let settings = host.settings.take().unwrap_or_else(|| settings::of_host(&self.options, host));

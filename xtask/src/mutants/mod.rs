@@ -71,10 +71,6 @@ const GAPS: &[(&str, &str)] = &[
         "half-replaced-files-count",
         "it wants a crash while a snapshot takes the place of files with a hole; `storage/tests/wound.rs` has that",
     ),
-    (
-        "transfer-keeps-stale-connection",
-        "it needs a write that reaches the old server after its client has moved; `replica/tests/ensemble/transfer.rs` covers it",
-    ),
     ("old-dial-taken", "who answers there leads, or ends the link"),
     (
         "old-connection-read-on",

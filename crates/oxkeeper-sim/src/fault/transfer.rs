@@ -1,15 +1,20 @@
 //! Leader transfers, requested through any server or caused by stopping the leader, often with a fault in their midst.
 
 use super::draw::target;
-use super::{Fault, Strain, Target};
+use super::{Fault, Strain, Target, Undo};
+use crate::foreign::plan::Others;
 use crate::machine;
 use crate::random::Random;
 use crate::swarm::RunOptions;
 use crate::transcript::Who;
 use crate::workload::{Burst, Locks};
-use crate::world::World;
+use crate::world::{Event, World};
+use oxkeeper_machine::thread;
 use oxkeeper_machine::time::{Duration, Instant};
 use oxkeeper_types::ServerId;
+
+/// Time for a client to resume its session on another server.
+const MOVE_TIME: Duration = Duration::from_millis(100);
 
 pub(super) fn plan(options: &RunOptions) -> Vec<(u64, Fault)> {
     let r = &mut Random::new(options.seed, "transfers");
@@ -51,7 +56,26 @@ pub(super) fn plan(options: &RunOptions) -> Vec<(u64, Fault)> {
     faults
 }
 
+/// Whether clients leave delayed writes on their previous server before each transfer.
+fn has_stale_writes(options: &RunOptions) -> bool {
+    let may_cut = options.network_faults && options.faults > 0 && options.locks != Locks::Steady;
+    may_cut && !Others::of(options).members && Random::new(options.seed, "stale writes").chance(15)
+}
+
 impl World {
+    /// Moves a client to another server. Its last writes and its FIN reach the previous one only after the transfer.
+    fn leave_stale_writes(&mut self) {
+        let r = &mut Random::new(self.options.seed ^ self.now, "stale connection");
+        let (c, servers) = (r.index(self.clients.len()), self.hosts.len());
+        let Some((_, previous)) = self.clients[c].conn else { return };
+        self.trace.note(self.now, Who::Client(c), "leaves stale writes", &[], String::new);
+        let node = self.client_node(c);
+        self.net.set_cut(node, previous, true);
+        self.after(r.between(200_000, 1_500_000), Event::Undo(Undo::Cut(node, previous, false)));
+        self.flood(c, r.draw(), 8);
+        self.client_goes_to(c, (previous + 1 + r.index(servers - 1)) % servers);
+    }
+
     /// Server `h` has paused its writes. Faults at planned times rarely hit so short a window, so some start from here.
     pub(crate) fn disturb_transfer(&mut self, h: usize, target: ServerId) {
         let r = &mut Random::new(self.options.seed ^ self.now, "disturbed transfers");
@@ -68,7 +92,14 @@ impl World {
         let Some(server) = self.hosts[h].running.as_ref().and_then(|running| running.server.as_ref()) else { return };
         let leadership = server.leadership();
         let servers = self.options.servers();
+        let moves_client = !self.healed && servers > 1 && has_stale_writes(&self.options);
+        if moves_client {
+            self.leave_stale_writes();
+        }
         let operator = move || {
+            if moves_client {
+                thread::sleep(MOVE_TIME);
+            }
             let start = Instant::now();
             for to in (to..to + 3).take_while(|_| start.elapsed() < Duration::from_millis(500)) {
                 // Refusals are expected: the target is any server, in any state.
