@@ -161,9 +161,6 @@ impl Tree {
     }
 
     pub(crate) fn child(&self, parent: NodeId, name: &str) -> Option<NodeId> {
-        if self.num_children(parent) == 0 {
-            return None;
-        }
         self.index.find(&self.nodes, parent, name, self.index.hash(parent, name))
     }
 

@@ -62,6 +62,9 @@ pub fn validate(path: &str, sequential: bool) -> Result<(), PathError> {
     if bytes[bytes.len() - 1] == b'/' && !sequential {
         return Err(PathError::TrailingSlash);
     }
+    if is_plain(bytes) {
+        return Ok(());
+    }
     let mut name_start = 1;
     for (at, c) in path.char_indices().skip(1) {
         if c == '/' {
@@ -73,6 +76,13 @@ pub fn validate(path: &str, sequential: bool) -> Result<(), PathError> {
     }
     let last = &path[name_start..];
     if sequential { Ok(()) } else { check_name(last, path.len()) }
+}
+
+/// The common case: printable ASCII, and no name is empty or starts with a dot. Has no branches, so that it vectorises.
+fn is_plain(path: &[u8]) -> bool {
+    path.iter().zip(&path[1..]).fold(true, |plain, (&before, &byte)| {
+        plain & matches!(byte, b' '..=b'~') & !((before == b'/') & matches!(byte, b'.' | b'/'))
+    })
 }
 
 fn check_name(name: &str, end: usize) -> Result<(), PathError> {
