@@ -25,7 +25,8 @@ use oxkeeper_proto::client::{ConnectResponse, ReplyHeader, SyncRequest};
 use oxkeeper_proto::jute::{Reader, Writer};
 use oxkeeper_proto::txn::{Txn, TxnEntry, TxnHeader};
 use oxkeeper_tree::{Applied, Change, DigestCheck, ImageId};
-use oxkeeper_types::persist::{Persist, Persisted, TxnBytes};
+use oxkeeper_types::arena::Arena;
+use oxkeeper_types::persist::{Persist, Persisted};
 use oxkeeper_types::{ConnId, ErrorCode, Millis, OpCode, SessionId, Xid, Zxid};
 use oxkeeper_zab::ZabReport;
 
@@ -55,6 +56,7 @@ pub struct Replica {
     changes: Vec<Change>,
     /// Reused by every proposal: a transaction's length is known when it is encoded, and then it is copied once.
     encoded: Vec<u8>,
+    transactions: Arena,
 }
 
 /// Snapshots of this server: when the next one is due, and the one under way.
@@ -102,6 +104,7 @@ impl Replica {
             writes: WriteStats::default(),
             changes: Vec::new(),
             encoded: Vec::new(),
+            transactions: Arena::default(),
             options,
         }
     }
@@ -376,7 +379,7 @@ impl Replica {
         let zxid = proposed.prepared.entry.header.zxid;
         self.encoded.clear();
         proposed.prepared.entry.write(&mut self.encoded);
-        let txn = TxnBytes::copy_from_slice(&self.encoded);
+        let txn = self.transactions.copy(&self.encoded);
         let bytes = txn.len();
         self.flight.push(proposed);
         if self.ensemble.is_some() {

@@ -7,6 +7,8 @@
 
 pub mod acl;
 pub mod address;
+#[doc(hidden)]
+pub mod arena;
 pub mod ensemble;
 pub mod error;
 pub mod id;

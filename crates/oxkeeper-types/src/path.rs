@@ -155,6 +155,8 @@ mod tests {
         check("/a\0", Err(PathError::ForbiddenCharacter('\0', 2)));
         check("/\u{1f600}", Err(PathError::ForbiddenCharacter('\u{1f600}', 1)));
         check("/\u{fffd}", Err(PathError::ForbiddenCharacter('\u{fffd}', 1)));
+        check("/\u{1f}", Err(PathError::ForbiddenCharacter('\u{1f}', 1)));
+        check("/a//b", Err(PathError::EmptyName(3)));
         check("/\u{7f}", Err(PathError::ForbiddenCharacter('\u{7f}', 1)));
     }
 

@@ -199,36 +199,67 @@ pub enum PacketRead {
 
 /// Cuts one packet off the front of `stream`. `length_max` bounds its data (`jute.maxbuffer` + extrasize).
 pub fn read(stream: &Bytes, length_max: usize) -> Result<PacketRead, DecodeError> {
-    let mut r = Reader::new(stream, length_max);
-    match read_whole(&mut r, stream) {
-        Ok(packet) => Ok(PacketRead::Whole { packet, consumed: r.position() }),
-        // Cut short at the end of what is there: wait for more. Inside the data a short record is a fault.
-        Err(DecodeError::Truncated { at, .. }) if at == stream.len() => Ok(PacketRead::Partial),
-        Err(fault) => Err(fault),
+    PacketReader::default().read(stream, length_max)
+}
+
+/// Reads the packets of one stream. Consecutive requests with the same identities share one decoded list.
+#[doc(hidden)]
+#[derive(Debug, Default)]
+pub struct PacketReader {
+    /// The last request's identities, encoded and decoded.
+    last_auth: Option<(Vec<u8>, Arc<[Id]>)>,
+}
+
+impl PacketReader {
+    /// Like [`read`].
+    pub fn read(&mut self, stream: &Bytes, length_max: usize) -> Result<PacketRead, DecodeError> {
+        let mut r = Reader::new(stream, length_max);
+        match self.read_whole(&mut r, stream) {
+            Ok(packet) => Ok(PacketRead::Whole { packet, consumed: r.position() }),
+            // Cut short at the end of what is there: wait for more. Inside the data a short record is a fault.
+            Err(DecodeError::Truncated { at, .. }) if at == stream.len() => Ok(PacketRead::Partial),
+            Err(fault) => Err(fault),
+        }
+    }
+
+    fn read_whole(&mut self, r: &mut Reader, stream: &Bytes) -> Result<Packet, DecodeError> {
+        let kind = r.int()?;
+        let zxid = Zxid(r.long()?);
+        let data = r.buffer()?.map(|d| stream.slice_ref(d));
+        let packet = if kind == REQUEST {
+            let auth = self.read_auth(r)?;
+            Forwarded::read(&data.unwrap_or_default()).map(|request| Packet::Request { request, auth })
+        } else {
+            read_id_list(r)?;
+            decode(kind, zxid, data)
+        };
+        // The whole packet has arrived, so nothing may look like "more bytes needed".
+        packet.map_err(|fault| match fault {
+            DecodeError::Truncated { wanted, .. } => {
+                DecodeError::UnreasonableLength { at: r.position(), length: -(wanted as i64), max: 0 }
+            }
+            other => other,
+        })
+    }
+
+    fn read_auth(&mut self, r: &mut Reader) -> Result<Arc<[Id]>, DecodeError> {
+        let rest = r.remaining();
+        // The encoding carries its own lengths, so a matching prefix is the whole list.
+        if let Some((encoded, auth)) = self.last_auth.as_ref().filter(|(encoded, _)| rest.starts_with(encoded)) {
+            r.take(encoded.len())?;
+            return Ok(auth.clone());
+        }
+        let auth: Arc<[Id]> = read_id_list(r)?.into();
+        self.last_auth = Some((rest[..rest.len() - r.remaining().len()].to_vec(), auth.clone()));
+        Ok(auth)
     }
 }
 
-fn read_whole(r: &mut Reader, stream: &Bytes) -> Result<Packet, DecodeError> {
-    let kind = r.int()?;
-    let zxid = Zxid(r.long()?);
-    let data = r.buffer()?.map(|d| stream.slice_ref(d));
-    let auth = read_id_list(r)?;
-    let end = r.position();
-    // From here on everything is there, so nothing may look like "more bytes needed".
-    decode(kind, zxid, data, auth).map_err(|fault| match fault {
-        DecodeError::Truncated { wanted, .. } => {
-            DecodeError::UnreasonableLength { at: end, length: -(wanted as i64), max: 0 }
-        }
-        other => other,
-    })
-}
-
-fn decode(kind: i32, zxid: Zxid, data: Option<Bytes>, auth: Vec<Id>) -> Result<Packet, DecodeError> {
+fn decode(kind: i32, zxid: Zxid, data: Option<Bytes>) -> Result<Packet, DecodeError> {
     let has_data = data.is_some();
     let body = data.unwrap_or_default();
     let mut r = Reader::unbounded(&body);
     Ok(match kind {
-        REQUEST => Packet::Request { request: Forwarded::read(&body)?, auth: auth.into() },
         PROPOSAL => Packet::Proposal { zxid, txn: body },
         ACK => Packet::Ack { zxid },
         COMMIT => Packet::Commit { zxid },

@@ -142,3 +142,19 @@ fn short_data_inside_a_whole_packet_is_a_fault() {
     write_packet(&mut Writer::new(&mut bytes), 77, Zxid(0), None);
     assert!(read(&bytes.into(), 1 << 20).is_err());
 }
+
+#[test]
+fn a_request_never_gets_the_identities_of_the_one_before() {
+    let mut reader = PacketReader::default();
+    for names in [&["a"][..], &["a"], &["a", "b"], &["a"], &["ab"], &[], &[], &["b"]] {
+        let request = Forwarded { session: SessionId(1), xid: Xid(1), op: 5, body: Bytes::new() };
+        let packet = Packet::Request { request, auth: names.iter().map(|name| Id::new("sasl", *name)).collect() };
+        let mut stream = Vec::new();
+        packet.write(&mut stream);
+        let stream = Bytes::from(stream);
+        for end in 0..stream.len() {
+            assert_eq!(reader.read(&stream.slice(..end), 100), Ok(PacketRead::Partial));
+        }
+        assert_eq!(reader.read(&stream, 100), Ok(PacketRead::Whole { packet, consumed: stream.len() }));
+    }
+}

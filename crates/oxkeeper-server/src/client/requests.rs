@@ -12,7 +12,6 @@ use crate::shared::server_state::LockedWatches;
 use crate::shared::state::SharedState;
 use crate::util::clock::to_millis;
 use crate::util::lock::lock;
-use bytes::Bytes;
 use oxkeeper_machine::sync::atomic::Ordering::Relaxed;
 use oxkeeper_machine::sync::{MutexGuard, RwLockReadGuard};
 use oxkeeper_proto::client::ConnectRequest;
@@ -21,8 +20,15 @@ use oxkeeper_replica::namespaces::Namespaces;
 use oxkeeper_replica::output::Mode;
 use oxkeeper_replica::state::Caller;
 use oxkeeper_replica::{Input, State, Submitted};
+use oxkeeper_types::arena::Arena;
 use oxkeeper_types::limits::OUTBOX_BYTES_HIGH;
 use oxkeeper_types::{ErrorCode, Millis, OpCode, SessionId, Xid, Zxid};
+use std::cell::RefCell;
+
+thread_local! {
+    /// The bodies of submitted requests. Not in [`Scratch`], whose public fields cannot change.
+    static BODIES: RefCell<Arena> = RefCell::default();
+}
 
 /// Why a connection takes no more requests. What stands in its buffer is still sent.
 #[derive(Debug)]
@@ -329,7 +335,7 @@ impl Connection {
             session: self.protocol.session(),
             xid,
             op,
-            body: Bytes::copy_from_slice(body),
+            body: BODIES.with_borrow_mut(|arena| arena.copy(body)),
             auth: self.protocol.ids().clone(),
         })));
         Ok(true)

@@ -18,13 +18,15 @@ use oxkeeper_machine::sync::atomic::AtomicBool;
 use oxkeeper_machine::sync::atomic::Ordering::{Acquire, Release};
 use oxkeeper_machine::sync::{Arc, Mutex};
 use oxkeeper_machine::time::{Duration, Instant};
-use oxkeeper_proto::quorum::{Packet, PacketRead, read};
+use oxkeeper_proto::quorum::{Packet, PacketRead, PacketReader};
 use oxkeeper_zab::Input;
 use std::io::{self, ErrorKind};
 
 /// The read buffer grows between these sizes whenever a read fills it, so that a batch arrives in one piece.
 const READ_BYTES_MIN: usize = 16 << 10;
 const READ_BYTES_MAX: usize = 256 << 10;
+/// Small reads share one allocation of this size.
+const BUFFER_BYTES_MIN: usize = 64 << 10;
 /// Between two looks at a disk that has to catch up.
 const DISK_PAUSE: Duration = Duration::from_millis(5);
 /// Where the length of a packet's data stands: behind type and zxid.
@@ -128,6 +130,7 @@ impl Inlet for Intake {
 #[derive(Default)]
 struct Cutter {
     chunk: Vec<u8>,
+    reader: PacketReader,
     /// Read and not cut into packets yet.
     buffer: BytesMut,
     /// Fewer bytes than this do not hold a whole packet.
@@ -188,6 +191,9 @@ impl Cutter {
         if self.snapshot.is_some() {
             bytes = &bytes[self.take_snapshot(link, bytes)?..];
         }
+        if self.buffer.capacity() - self.buffer.len() < bytes.len() {
+            self.buffer.reserve(bytes.len().max(BUFFER_BYTES_MIN));
+        }
         self.buffer.extend_from_slice(bytes);
         while self.buffer.len() >= self.wanted.max(1) {
             let stream = self.buffer.split().freeze();
@@ -212,7 +218,7 @@ impl Cutter {
     fn take_packets(&mut self, shared: &PeerShared, link: &PeerLink, stream: &Bytes) -> Result<usize, String> {
         let mut rest = stream.clone();
         while !rest.is_empty() {
-            let read = read(&rest, shared.options.packet_bytes_max);
+            let read = self.reader.read(&rest, shared.options.packet_bytes_max);
             match read.map_err(|fault| format!("malformed packet: {fault}"))? {
                 PacketRead::Partial => break,
                 PacketRead::Whole { packet, consumed } => {
