@@ -1,148 +1,6 @@
 /* What the C client does against a server: synchronous and asynchronous calls, multi, watches, permissions, create modes,
  * and sessions over lost connections and restarts. Each check has a directory `at` of its own; EXPECT ends a check. */
-#define _GNU_SOURCE
-#include <errno.h>
-#include <netinet/in.h>
-#include <pthread.h>
-#include <signal.h>
-#include <stdarg.h>
-#include <stdio.h>
-#include <stdlib.h>
-#include <string.h>
-#include <sys/socket.h>
-#include <time.h>
-#include <unistd.h>
-#include <zookeeper/zookeeper.h>
-
-#define LONG_S 30
-#define EXPECT(condition, ...)                                                          \
-    do {                                                                                \
-        if (!(condition)) {                                                             \
-            snprintf(why, sizeof why, __VA_ARGS__);                                     \
-            snprintf(why + strlen(why), sizeof why - strlen(why), " (line %d)", __LINE__); \
-            return;                                                                     \
-        }                                                                               \
-    } while (0)
-#define RC(call, expected)                                                              \
-    do {                                                                                \
-        int got_ = (call);                                                              \
-        EXPECT(got_ == (expected), "%s: got %s, expected %s", #call, zerror(got_), zerror(expected)); \
-    } while (0)
-
-static const char *hosts;
-static zhandle_t *zk;
-static char at[256], why[1024], root[64];
-
-/* A path below the check's directory, valid until eight further calls. */
-static const char *p(const char *name) {
-    static char ring[8][512];
-    static int next;
-    char *path = ring[next++ % 8];
-    snprintf(path, 512, "%s/%s", at, name);
-    return path;
-}
-
-/* Events and completions, as one list of texts that grows under a lock. */
-static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
-static pthread_cond_t grown = PTHREAD_COND_INITIALIZER;
-static char seen[2048][128];
-static int seen_count;
-
-static void note(const char *format, ...) {
-    va_list args;
-    va_start(args, format);
-    pthread_mutex_lock(&lock);
-    if (seen_count < 2048) vsnprintf(seen[seen_count++], sizeof seen[0], format, args);
-    pthread_cond_broadcast(&grown);
-    pthread_mutex_unlock(&lock);
-    va_end(args);
-}
-
-static void forget(void) {
-    pthread_mutex_lock(&lock);
-    seen_count = 0;
-    pthread_mutex_unlock(&lock);
-}
-
-static int has(const char *text) {
-    for (int i = 0; i < seen_count; i++)
-        if (strcmp(seen[i], text) == 0) return 1;
-    return 0;
-}
-
-/* Waits until `text` was noted (or, for NULL, `count` notes). */
-static int told(const char *text, int count) {
-    struct timespec end;
-    clock_gettime(CLOCK_REALTIME, &end);
-    end.tv_sec += LONG_S;
-    pthread_mutex_lock(&lock);
-    int late = 0;
-    while (!(text ? has(text) : seen_count >= count) && !late) late = pthread_cond_timedwait(&grown, &lock, &end);
-    pthread_mutex_unlock(&lock);
-    return !late;
-}
-
-static void on_event(zhandle_t *h, int type, int state, const char *path, void *context) {
-    (void)h;
-    const char *leaf = path ? strrchr(path, '/') : NULL;
-    if (type == ZOO_SESSION_EVENT)
-        note("session %d", state);
-    else
-        note("%s%d %s", context ? (const char *)context : "", type, leaf ? leaf + 1 : "");
-}
-
-static int connected(zhandle_t *h) {
-    for (int i = 0; i < LONG_S * 50; i++, usleep(20000))
-        if (h && zoo_state(h) == ZOO_CONNECTED_STATE) return 1;
-    return 0;
-}
-
-static zhandle_t *open_client(int timeout, const clientid_t *id) {
-    zhandle_t *h = zookeeper_init(hosts, on_event, timeout, id, NULL, 0);
-    if (!connected(h)) {
-        printf("FAIL connect to %s\n", hosts);
-        exit(1);
-    }
-    return h;
-}
-
-/* Shuts every socket of this process that leads to the server of `h`, as a broken network would. */
-static void cut(zhandle_t *h) {
-    struct sockaddr_storage peer, other;
-    socklen_t size = sizeof peer;
-    if (!zookeeper_get_connected_host(h, (struct sockaddr *)&peer, &size)) return;
-    for (int fd = 3; fd < 256; fd++) {
-        socklen_t n = sizeof other;
-        if (getpeername(fd, (struct sockaddr *)&other, &n) == 0 && n == size && memcmp(&other, &peer, n) == 0)
-            shutdown(fd, SHUT_RDWR);
-    }
-}
-
-static int create(zhandle_t *h, const char *path, const char *data, int mode) {
-    char made[512];
-    return zoo_create(h, path, data, strlen(data), &ZOO_OPEN_ACL_UNSAFE, mode, made, sizeof made);
-}
-
-static int get(zhandle_t *h, const char *path, char *data, struct Stat *stat) {
-    int size = 511, rc = zoo_get(h, path, 0, data, &size, stat);
-    data[rc == ZOK && size > 0 ? size : 0] = 0;
-    return rc;
-}
-
-static int remove_tree(zhandle_t *h, const char *path) {
-    struct String_vector names;
-    if (zoo_get_children(h, path, 0, &names) == ZOK) {
-        for (int i = 0; i < names.count; i++) {
-            char child[1024];
-            snprintf(child, sizeof child, "%s/%s", path, names.data[i]);
-            remove_tree(h, child);
-        }
-        deallocate_String_vector(&names);
-    }
-    return zoo_delete(h, path, -1);
-}
-
-/* Checks */
+#include "support.h"
 
 static void basics(void) {
     struct Stat a, b;
@@ -159,6 +17,20 @@ static void basics(void) {
     RC(zoo_delete(zk, p("n"), 1), ZBADVERSION);
     RC(zoo_delete(zk, p("n"), 2), ZOK);
     RC(zoo_exists(zk, p("n"), 0, &b), ZNONODE);
+}
+
+static void null_data(void) {
+    char data[8];
+    int size = sizeof data;
+    RC(zoo_create(zk, p("n"), NULL, -1, &ZOO_OPEN_ACL_UNSAFE, 0, NULL, 0), ZOK);
+    RC(zoo_get(zk, p("n"), 0, data, &size, NULL), ZOK);
+    EXPECT(size == -1, "null data has length %d", size);
+    for (int length = 0; length >= -1; length--) {
+        size = sizeof data;
+        RC(zoo_set(zk, p("n"), length == 0 ? "" : NULL, length, -1), ZOK);
+        RC(zoo_get(zk, p("n"), 0, data, &size, NULL), ZOK);
+        EXPECT(size == length, "wrote length %d, read %d", length, size);
+    }
 }
 
 static void errors(void) {
@@ -302,6 +174,38 @@ static void multi(void) {
     RC(zoo_multi(zk, 0, ops, results), ZOK);
 }
 
+static void pipelined_multis(void) {
+    /* Static, because completions can arrive after a failed check has returned. */
+    static zoo_op_result_t results[3][2];
+    static char made[3][512];
+    const char *tags[] = {"first", "stale", "last"};
+    const int versions[] = {0, 0, 1};
+    forget();
+    for (int i = 0; i < 3; i++) {
+        zoo_op_t ops[2];
+        zoo_create_op_init(&ops[0], p("s-"), "", 0, &ZOO_OPEN_ACL_UNSAFE, ZOO_PERSISTENT_SEQUENTIAL, made[i], sizeof made[i]);
+        zoo_set_op_init(&ops[1], at, "", 0, versions[i], NULL);
+        RC(zoo_amulti(zk, 2, ops, results[i], on_void, tags[i]), ZOK);
+    }
+    EXPECT(told("first 0", 0) && told("stale -103", 0) && told("last 0", 0), "results %d %d %d", results[0][1].err, results[1][1].err,
+           results[2][1].err);
+    EXPECT(strcmp(made[2], p("s-0000000001")) == 0, "created %s after the rollback", made[2]);
+}
+
+static void oversized_multi(void) {
+    static char data[600000]; /* One operation fits the default jute.maxbuffer; two do not. */
+    zoo_op_t ops[2];
+    zoo_op_result_t results[2];
+    struct Stat stat;
+    RC(create(zk, p("e"), "", ZOO_EPHEMERAL), ZOK);
+    for (int i = 0; i < 2; i++) zoo_set_op_init(&ops[i], p("e"), data, sizeof data, -1, NULL);
+    RC(zoo_multi(zk, 1, ops, results), ZOK);
+    RC(zoo_multi(zk, 2, ops, results), ZCONNECTIONLOSS);
+    for (int i = 0; i < 10 && zoo_exists(zk, at, 0, &stat) == ZCONNECTIONLOSS; i++) connected(zk);
+    RC(zoo_exists(zk, p("e"), 0, &stat), ZOK);
+    EXPECT(stat.version == 1, "version %d after the rejected multi", stat.version);
+}
+
 static void watches(void) {
     struct String_vector names;
     struct Stat stat;
@@ -364,6 +268,21 @@ static void permissions(void) {
     RC(zookeeper_close(ann), ZOK);
     RC(zoo_delete(zk, p("hers"), -1), ZOK);
     RC(zoo_delete(zk, p("n"), -1), ZOK);
+}
+
+static void several_credentials(void) {
+    char data[512];
+    RC(zoo_add_auth(zk, "digest", "ann:secret", 10, on_void, "owner"), ZOK);
+    RC(zoo_create(zk, p("n"), "", 0, &ZOO_CREATOR_ALL_ACL, 0, NULL, 0), ZOK);
+    zhandle_t *other = open_client(10000, NULL);
+    RC(zoo_add_auth(other, "digest", "", 0, on_void, "empty"), ZOK);
+    RC(zoo_add_auth(other, "ip", "ignored", 7, on_void, "ip"), ZOK);
+    RC(zoo_add_auth(other, "digest", "ann:wrong", 9, on_void, "wrong"), ZOK);
+    RC(zoo_set(other, p("n"), "1", 1, -1), ZNOAUTH);
+    RC(get(other, p("n"), data, NULL), ZNOAUTH);
+    RC(zoo_add_auth(other, "digest", "ann:secret", 10, on_void, "right"), ZOK);
+    RC(get(other, p("n"), data, NULL), ZOK);
+    zookeeper_close(other);
 }
 
 static void failed_auth(void) {
@@ -516,6 +435,7 @@ struct check {
 
 static const struct check checks[] = {
     {"create, get, set, exists, delete and their stats", NULL, basics},
+    {"null data is distinct from empty data", NULL, null_data},
     {"error codes", NULL, errors},
     {"create modes: sequences, ephemeral, container, bad TTL", NULL, modes},
     {"containers and nodes with a TTL are reaped", "ZK_RUNNER", reaped},
@@ -523,9 +443,12 @@ static const struct check checks[] = {
     {"asynchronous calls are answered in order", NULL, asynchronous},
     {"1000 creates in flight", NULL, pipeline},
     {"multi: all or nothing", NULL, multi},
+    {"pipelined multis: a failed one uses no sequence number", NULL, pipelined_multis},
+    {"an oversized multi closes the connection and keeps the session", NULL, oversized_multi},
     {"watches fire once, with the right event", NULL, watches},
     {"removed watches do not fire", NULL, removed_watches},
     {"ACLs and digest authentication", NULL, permissions},
+    {"empty or wrong credentials grant nothing and can be corrected", NULL, several_credentials},
     {"an unknown scheme fails the authentication", NULL, failed_auth},
     {"ephemerals go with their session", NULL, ephemerals},
     {"a cut connection: session, ephemerals and watches are kept", NULL, reconnect},
