@@ -8,6 +8,7 @@ import json
 import os
 import pathlib
 import random
+import signal
 import socket
 import struct
 import subprocess
@@ -96,6 +97,11 @@ class Server:
 
     def logs(self, text):
         wait(f"{text!r} in the log", lambda: text in (self.dir / "log").read_text())
+
+    def freeze(self):
+        """Waits for the stop, because threads keep running until one of them handles the signal."""
+        self.process.send_signal(signal.SIGSTOP)
+        os.waitid(os.P_PID, self.process.pid, os.WSTOPPED | os.WEXITED | os.WNOWAIT)
 
     def kill(self):
         if self.process:

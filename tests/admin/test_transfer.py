@@ -1,7 +1,6 @@
 """Leader transfer over HTTP, in the shell and on a clean stop."""
 
 import re
-import signal
 import subprocess
 
 from harness import (
@@ -103,7 +102,7 @@ def test_transfer_refusals(scope):
     second.client().create("/in-sync")
     move(second, 9).expect(400, "not a member")
     move(second, 4).expect(400, "observer")
-    third.process.send_signal(signal.SIGSTOP)
+    third.freeze()
     move(second, 3).expect(409, "lagging")
     third.kill()
     wait("the loss of a follower", lambda: first.metric("synced_followers") == 1)
@@ -117,7 +116,7 @@ def test_stop_is_bounded_with_frozen_followers(scope):
     servers = start_all(ensemble(scope, 3, "syncLimit=1000"))
     leading = servers.pop(leader(servers[0]) - 1)
     for server in servers:
-        server.process.send_signal(signal.SIGSTOP)
+        server.freeze()
     leading.process.terminate()
     equal(leading.process.wait(TIMEOUT), 0)
     leading.logs("stopping without a leader transfer")
