@@ -112,6 +112,14 @@ pub fn wait(child: &mut Child) -> ExitStatus {
 pub fn signal(child: &Child, signal: i32) {
     let sent = Command::new("kill").arg(format!("-{signal}")).arg(child.id().to_string()).status().unwrap();
     assert!(sent.success());
+    // After SIGSTOP, threads keep running until one of them handles it.
+    if signal == 19 {
+        eventually("all threads stop", || {
+            let tasks = std::fs::read_dir(format!("/proc/{}/task", child.id())).unwrap().flatten();
+            let mut states = tasks.flat_map(|task| std::fs::read_to_string(task.path().join("status")));
+            states.all(|status| status.contains("State:\tT"))
+        });
+    }
 }
 
 fn status(child: &Child, name: &str) -> u64 {
