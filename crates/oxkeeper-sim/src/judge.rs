@@ -135,6 +135,7 @@ impl World {
             Seen::Members(members) => {
                 if host.keep_members(*now, members) {
                     trace.note(*now, who, "new list", &[host.list.version().0], || host.list.to_string());
+                    check.on_membership_activated(h, &host.list);
                 }
             }
             Seen::EndOfStep => {

@@ -101,10 +101,10 @@ fn planted_bugs_are_found() {
 }
 
 /// 1530: a leader held an unsynchronised peer's request during a transfer. 7579: a log is deleted during recovery.
-/// 11104: a held request did not count as session activity.
+/// 11104: a held request did not count as session activity. 27628: a new leader activates a membership that no log holds.
 #[test]
 fn seeds_that_once_failed_pass() {
-    for seed in [1530, 7579, 11104] {
+    for seed in [1530, 7579, 11104, 27628] {
         assert_eq!(run(&RunOptions::of_seed(seed), false).violation, None, "seed {seed}");
     }
 }

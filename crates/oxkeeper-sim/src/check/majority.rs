@@ -61,6 +61,18 @@ impl Checks {
         }
     }
 
+    /// A new leader completes a change that it stored but never logged, as in ZooKeeper. No transaction delivers that
+    /// membership, so the epoch itself needs its majority.
+    pub(crate) fn on_membership_activated(&mut self, h: usize, list: &Ensemble) {
+        let Some((&epoch, leader)) = self.leaders.last_key_value() else { return };
+        let version = list.version();
+        let is_unlogged = leader.history < version && version.epoch() < epoch && version.counter() > 0;
+        if leader.by == h && is_unlogged && self.majority.voters.is_some() {
+            self.majority.voters = Some(voters_of(list));
+            self.is_led_with_majority(h, epoch);
+        }
+    }
+
     /// Nobody leads a later epoch.
     pub(super) fn is_led_with_majority(&mut self, h: usize, epoch: Epoch) {
         self.has_majority(|(_, current)| current >= epoch, || format!("server {} leads epoch {}", h + 1, epoch.0));
