@@ -20,6 +20,7 @@ pub mod client;
 pub mod context;
 mod expiry;
 mod explain;
+mod key_exchange;
 mod keys;
 pub mod names;
 pub mod options;

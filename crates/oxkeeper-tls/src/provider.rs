@@ -19,8 +19,8 @@ pub fn default_provider() -> CryptoProvider {
     CryptoProvider {
         signature_verification_algorithms: ALGORITHMS,
         key_provider: &KeyLoader,
-        // Java's order. ring's default starts with P-384, which makes a handshake several times as expensive.
-        kx_groups: vec![ring::kx_group::X25519, ring::kx_group::SECP256R1, ring::kx_group::SECP384R1],
+        // Java's order, which only affects what a client offers first.
+        kx_groups: vec![ring::kx_group::X25519, ring::kx_group::SECP256R1, &crate::key_exchange::P384],
         ..ring::default_provider()
     }
 }
