@@ -4,8 +4,10 @@ use http_body_util::{BodyExt, Full};
 use hyper::body::{Bytes, Incoming};
 use hyper::{Request, Response, StatusCode, header};
 use hyper_util::rt::TokioIo;
+use std::panic::AssertUnwindSafe;
 use std::time::Duration;
 use tokio::net::TcpStream;
+use tokio::sync::watch;
 use url::{Position, Url};
 
 /// The default of Java's `com.sun.security.crl.timeout`. It covers the whole exchange.
@@ -21,15 +23,40 @@ pub(super) enum Error {
     Unusable(String),
 }
 
+/// Aborts current and later downloads, so that their threads can be joined without waiting for [`TIMEOUT`].
+#[derive(Debug, Default)]
+pub(super) struct Cancellation(AssertUnwindSafe<watch::Sender<bool>>);
+
+impl Cancellation {
+    pub fn cancel(&self) {
+        self.0.send_replace(true);
+    }
+
+    pub fn is_cancelled(&self) -> bool {
+        *self.0.borrow()
+    }
+}
+
 fn no_response(error: impl ToString) -> Error {
     Error::NoResponse(error.to_string())
 }
 
 /// Posts `ocsp_request` if there is one, and returns the body of the response.
-pub(super) fn fetch(url: &str, ocsp_request: Option<&[u8]>, bytes_max: usize) -> Result<Vec<u8>, Error> {
+pub(super) fn fetch(
+    url: &str,
+    ocsp_request: Option<&[u8]>,
+    bytes_max: usize,
+    cancellation: &Cancellation,
+) -> Result<Vec<u8>, Error> {
     let url = Url::parse(url).map_err(|error| Error::Unusable(format!("invalid URL ({error})")))?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(no_response)?;
-    let result = runtime.block_on(async { tokio::time::timeout(TIMEOUT, follow(url, ocsp_request, bytes_max)).await });
+    let mut cancelled = cancellation.0.subscribe();
+    let result = runtime.block_on(async {
+        tokio::select! {
+            result = tokio::time::timeout(TIMEOUT, follow(url, ocsp_request, bytes_max)) => result,
+            _ = cancelled.wait_for(|is_cancelled| *is_cancelled) => Ok(Err(no_response("cancelled"))),
+        }
+    });
     // A name lookup cannot be cancelled, so it is left to end by itself.
     runtime.shutdown_background();
     result.map_err(|_| no_response(format!("timed out after {} s", TIMEOUT.as_secs())))?

@@ -18,7 +18,7 @@ use ocsp::{Query, Responder, Verdict};
 use rustls::Error;
 use rustls::crypto::WebPkiSupportedAlgorithms;
 use rustls::pki_types::UnixTime;
-use source::{Location, Source};
+use source::{Location, RunningSource, Source};
 use std::collections::VecDeque;
 use std::path::Path;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -34,9 +34,9 @@ const CLOCK_SKEW_SECONDS: u64 = 900;
 pub(crate) struct Revocation {
     /// The name of the `crl.location` setting.
     key: String,
-    file: Option<Arc<Source>>,
+    file: Option<Arc<RunningSource>>,
     /// The least recently used one first.
-    points: Mutex<VecDeque<Arc<Source>>>,
+    points: Mutex<VecDeque<Arc<RunningSource>>>,
     /// Likewise; `None` without OCSP.
     responders: Option<Mutex<VecDeque<Arc<Responder>>>>,
     /// Whether a handshake may wait for a download. On an event loop it fails instead, and the next attempt succeeds.
@@ -109,7 +109,7 @@ impl Revocation {
         }
         let uris = distribution_points(certificate);
         let mut is_loading = false;
-        let mut clears = |source: &Source| {
+        let mut clears = |source: &RunningSource| {
             source.track(issuer, algorithms);
             let lists = source.lists(self.may_block);
             is_loading |= lists.is_none();
@@ -166,7 +166,7 @@ impl Revocation {
         problems.map(|problem| format!("{}: {problem}", file.location)).collect()
     }
 
-    fn point(&self, location: Location) -> Arc<Source> {
+    fn point(&self, location: Location) -> Arc<RunningSource> {
         find_or_add(&self.points, POINTS_MAX, |source| source.location == location, || Source::start(location.clone()))
     }
 

@@ -1,7 +1,7 @@
 //! A file or URL with CRLs. Each has a thread that keeps it current, so a slow server delays neither handshakes nor other sources.
 
 use super::crl::{self, Crl};
-use super::download;
+use super::download::{self, Cancellation};
 use super::history::History;
 use crate::context::{LOOK_PAUSE, Stamp, stamp};
 use crate::periodic::Periodic;
@@ -11,8 +11,9 @@ use sha2::{Digest, Sha256};
 use std::collections::HashMap;
 use std::fmt;
 use std::io;
+use std::ops::Deref;
 use std::path::PathBuf;
-use std::sync::{Arc, Condvar, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, Condvar, Mutex, PoisonError};
 use std::time::Duration;
 use x509_parser::prelude::X509Certificate;
 
@@ -40,12 +41,12 @@ impl Location {
         is_local.then(|| Location::File(path.replace("%20", " ").into()))
     }
 
-    fn read(&self) -> io::Result<Vec<u8>> {
+    fn read(&self, cancellation: &Cancellation) -> io::Result<Vec<u8>> {
         match self {
             // Opening a pipe would block.
             Location::File(path) if !path.metadata()?.is_file() => Err(io::Error::other("not a regular file")),
             Location::File(path) => file::read(path),
-            Location::Http(url) => download::fetch(url, None, file::BYTES_MAX).map_err(io::Error::other),
+            Location::Http(url) => download::fetch(url, None, file::BYTES_MAX, cancellation).map_err(io::Error::other),
         }
     }
 
@@ -74,7 +75,28 @@ pub(super) struct Source {
     lists: Mutex<Option<Lists>>,
     attempted: Condvar,
     histories: Mutex<HashMap<CaId, Arc<History>>>,
-    thread: OnceLock<Periodic>,
+    cancellation: Cancellation,
+}
+
+/// A source and its thread. Dropping it aborts a download and joins the thread.
+#[derive(Debug)]
+pub(super) struct RunningSource {
+    source: Arc<Source>,
+    _thread: Option<Periodic>,
+}
+
+impl Deref for RunningSource {
+    type Target = Source;
+
+    fn deref(&self) -> &Source {
+        &self.source
+    }
+}
+
+impl Drop for RunningSource {
+    fn drop(&mut self) {
+        self.cancellation.cancel();
+    }
 }
 
 /// What the previous attempt found.
@@ -86,20 +108,18 @@ struct Previous {
 }
 
 impl Source {
-    pub fn start(location: Location) -> Arc<Source> {
+    pub fn start(location: Location) -> Arc<RunningSource> {
         let source = Arc::new(Source {
             location,
             lists: Mutex::default(),
             attempted: Condvar::new(),
             histories: Mutex::default(),
-            thread: OnceLock::new(),
+            cancellation: Cancellation::default(),
         });
         let mut previous = Previous::default();
-        match Periodic::spawn("crl", Arc::downgrade(&source), move |source| source.reload(&mut previous)) {
-            Ok(thread) => drop(source.thread.set(thread)),
-            Err(error) => source.publish(Err(format!("cannot start a thread: {error}"))),
-        }
-        source
+        let thread = Periodic::spawn("crl", Arc::downgrade(&source), move |source| source.reload(&mut previous));
+        let thread = thread.map_err(|error| source.publish(Err(format!("cannot start a thread: {error}"))));
+        Arc::new(RunningSource { source, _thread: thread.ok() })
     }
 
     /// The last lists that loaded, or `None` during the first attempt. That is awaited if `may_block`, or for a small file.
@@ -149,7 +169,7 @@ impl Source {
 
     /// Returns the pause before the next attempt.
     fn reload(&self, previous: &mut Previous) -> Duration {
-        let error = self.refresh(previous).err();
+        let error = self.refresh(previous).err().filter(|_| !self.cancellation.is_cancelled());
         if let Some(error) = error.as_ref().filter(|_| error != previous.error) {
             tracing::warn!("cannot load the CRL {}: {error}; keeping any previous one", self.location);
             self.publish(Err(error.clone()));
@@ -167,7 +187,7 @@ impl Source {
         if stamp.is_some() && stamp == previous.stamp {
             return Ok(());
         }
-        let bytes = self.location.read().map_err(|error| error.to_string())?;
+        let bytes = self.location.read(&self.cancellation).map_err(|error| error.to_string())?;
         previous.stamp = stamp;
         let digest = Some(Sha256::digest(&bytes).into());
         if previous.digest != digest {
@@ -178,5 +198,24 @@ impl Source {
             tracing::info!("loaded the CRL {}", self.location);
         }
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::net::TcpListener;
+    use std::time::Instant;
+
+    #[test]
+    fn drop_aborts_a_download_and_joins_the_thread() {
+        let silent = TcpListener::bind("127.0.0.1:0").unwrap();
+        let start = Instant::now();
+        let running = Source::start(Location::Http(format!("http://{}/crl", silent.local_addr().unwrap())));
+        let _connection = silent.accept().unwrap();
+        let source = Arc::downgrade(&running.source);
+        drop(running);
+        assert_eq!(source.strong_count(), 0, "the thread still holds the source");
+        assert!(start.elapsed() < download::TIMEOUT, "the drop waited for the download's timeout");
     }
 }

@@ -8,12 +8,13 @@ mod query;
 
 pub(crate) use query::Query;
 
-use super::download;
+use super::download::{self, Cancellation};
 use super::source::{Location, RETRY_INTERVAL};
 use query::{Statement, Status};
 use rustls::pki_types::UnixTime;
 use std::collections::HashMap;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 use x509_parser::oid_registry::OID_PKIX_ACCESS_DESCRIPTOR_OCSP;
 use x509_parser::prelude::{GeneralName, ParsedExtension, X509Certificate};
@@ -49,7 +50,7 @@ pub(super) fn responder_url(certificate: &X509Certificate<'_>) -> Option<String>
     })
 }
 
-/// Dropping it ends its threads.
+/// Dropping it aborts its queries and joins its threads.
 #[derive(Debug)]
 pub(super) struct Responder(Arc<Shared>);
 
@@ -59,16 +60,16 @@ struct Shared {
     cache: Mutex<Cache>,
     due: Condvar,
     finished: Condvar,
+    cancellation: Cancellation,
 }
 
 #[derive(Debug, Default)]
 struct Cache {
     /// By [`Query::id`].
     entries: HashMap<Vec<u8>, Entry>,
-    threads: usize,
+    threads: Vec<JoinHandle<()>>,
     /// Why the last request got no HTTP response.
     outage: Option<String>,
-    is_closed: bool,
 }
 
 #[derive(Debug)]
@@ -99,11 +100,13 @@ impl Responder {
         if cache.schedule(query) {
             self.0.due.notify_one();
         }
-        if cache.threads < cache.entries.len().min(THREADS_MAX) {
+        if cache.threads.len() < cache.entries.len().min(THREADS_MAX) {
             let shared = self.0.clone();
             match std::thread::Builder::new().name("ocsp".into()).spawn(move || shared.run()) {
-                Ok(_) => cache.threads += 1,
-                Err(error) if cache.threads == 0 => return Verdict::Failed(format!("cannot start a thread: {error}")),
+                Ok(thread) => cache.threads.push(thread),
+                Err(error) if cache.threads.is_empty() => {
+                    return Verdict::Failed(format!("cannot start a thread: {error}"));
+                }
                 Err(_) => {}
             }
         }
@@ -125,8 +128,11 @@ impl Responder {
 
 impl Drop for Responder {
     fn drop(&mut self) {
-        self.0.lock().is_closed = true;
+        self.0.cancellation.cancel();
+        // Taking the lock also ensures that each thread has either seen the cancellation or is waiting for `due`.
+        let threads = std::mem::take(&mut self.0.lock().threads);
         self.0.due.notify_all();
+        threads.into_iter().for_each(|thread| drop(thread.join()));
     }
 }
 
@@ -143,7 +149,10 @@ impl Shared {
 
     fn run(&self) {
         while let Some(query) = self.next_query() {
-            let response = download::fetch(&self.url, Some(&query.request), RESPONSE_BYTES_MAX);
+            let response = download::fetch(&self.url, Some(&query.request), RESPONSE_BYTES_MAX, &self.cancellation);
+            if self.cancellation.is_cancelled() {
+                return;
+            }
             let is_outage = matches!(response, Err(download::Error::NoResponse(_)));
             let response = response.map_err(|error| format!("cannot query the OCSP responder: {error}"));
             let (outage, now) = (response.as_ref().err().filter(|_| is_outage).cloned(), UnixTime::now());
@@ -170,7 +179,7 @@ impl Shared {
     /// Blocks until a query is due. `None` once the responder is dropped.
     fn next_query(&self) -> Option<Arc<Query>> {
         let mut cache = self.lock();
-        while !cache.is_closed {
+        while !self.cancellation.is_cancelled() {
             let idle = cache.entries.values_mut().filter_map(|entry| Some((entry.due?, entry)));
             let pause = match idle.min_by_key(|(due, entry)| (entry.queried.is_some(), *due)) {
                 Some((due, entry)) if due <= Instant::now() => {
@@ -258,5 +267,30 @@ impl Entry {
             (Status::Good, Err(stale), None) => Verdict::Failed(stale.to_string()),
             (Status::Good, Err(_), Some(error)) => Verdict::Failed(error.clone()),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::net::TcpListener;
+    use x509_parser::prelude::FromDer;
+
+    #[test]
+    fn drop_aborts_a_query_and_joins_the_threads() {
+        let generated = rcgen::generate_simple_self_signed(["localhost".to_owned()]).unwrap();
+        let (_, certificate) = X509Certificate::from_der(generated.cert.der()).unwrap();
+        let algorithms = rustls::crypto::ring::default_provider().signature_verification_algorithms;
+        let query = Query::new(&certificate, &certificate, &algorithms).unwrap();
+
+        let silent = TcpListener::bind("127.0.0.1:0").unwrap();
+        let start = Instant::now();
+        let responder = Responder::new(format!("http://{}/ocsp", silent.local_addr().unwrap()));
+        assert_eq!(responder.verdict(query, false, UnixTime::now()), Verdict::Pending);
+        let _connection = silent.accept().unwrap();
+        let shared = Arc::downgrade(&responder.0);
+        drop(responder);
+        assert_eq!(shared.strong_count(), 0, "a thread still holds the cache");
+        assert!(start.elapsed() < download::TIMEOUT, "the drop waited for the query's timeout");
     }
 }
