@@ -79,7 +79,14 @@ fn bad_options_are_reported() {
     assert!(text(Server::builder().config_file("no-such.cfg").start().unwrap_err()).contains("no-such.cfg"));
     let dir = tempfile::tempdir().unwrap();
     std::fs::write(dir.path().join("zoo.cfg"), "admin.enableServer=false").unwrap();
+    // Permissions would not stop root, but a link to itself does.
+    let unreadable = dir.path().join("loop");
+    std::os::unix::fs::symlink(&unreadable, &unreadable).unwrap();
+    std::fs::create_dir(dir.path().join("myid")).unwrap();
     for (builder, expected) in [
+        (Server::builder().data_dir(&unreadable), format!("dataDir {unreadable:?} cannot be read").as_str()),
+        (Server::builder().data_dir(dir.path()), "myid: cannot be read"),
+        (Server::builder().server_id(1), "server_id is 1, but there is no membership"),
         (Server::builder().set("tickTime=100", 1), "is not a key"),
         (Server::builder().data_dir("padded "), "whitespace"),
         (Server::builder().set("dataLogDir", "logs"), "call data_dir"),

@@ -119,7 +119,7 @@ impl ServerBuilder {
         self.set("tickTime", tick.as_millis())
     }
 
-    /// Sets the ID of an ensemble member, instead of a `myid` file.
+    /// Sets the ID of an ensemble member, instead of a `myid` file. The start fails if there are no `server.N` lines.
     pub fn server_id(mut self, id: i64) -> Self {
         self.server_id = Some(id);
         self
@@ -239,12 +239,26 @@ impl ServerBuilder {
         if self.disk.is_some() && !is_set("dataDir") {
             text.push_str("dataDir=/in-memory\n");
         }
+        let has_members = !self.membership.is_empty()
+            || entries.iter().any(|entry| entry.key.starts_with("server.") || entry.key == "dynamicConfigFile");
+        if let Some(id) = self.server_id.filter(|_| !has_members) {
+            return Err(invalid(format!(
+                "server_id is {id}, but there is no membership; add server.N lines, or remove the call"
+            )));
+        }
         let inputs = Inputs { main: MainSource::File { path, text }, ..Inputs::default() };
+        let mut unusable_dir = None;
         let config = ServerConfig::load(&inputs, &|_| None, &mut |path| match self.server_id {
-            Some(id) if path.ends_with("myid") => Ok(Some(id.to_string())),
-            _ => read_text(path),
+            _ if !path.ends_with("myid") => read_text(path),
+            Some(id) => Ok(Some(id.to_string())),
+            // If the file cannot even be looked up, its directory is at fault.
+            None => read_text(path).inspect_err(|error| {
+                let dir = path.parent().filter(|_| path.symlink_metadata().is_err());
+                unusable_dir = dir
+                    .map(|dir| format!("dataDir {dir:?} cannot be read: {error}; check the path and its permissions"));
+            }),
         });
-        let config = config.map_err(invalid)?;
+        let config = config.map_err(|error| unusable_dir.map_or_else(|| invalid(error), Error::Config))?;
         if config.reconfig_enabled && config.ensemble.is_some() && self.file.is_none() {
             return Err(invalid("reconfigEnabled=true stores the membership next to zoo.cfg; use config_file"));
         }
