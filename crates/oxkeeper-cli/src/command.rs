@@ -10,6 +10,7 @@ use std::pin::Pin;
 const TABLE_COLUMNS: usize = 74;
 
 pub type Running<'a> = Pin<Box<dyn Future<Output = Outcome> + 'a>>;
+type Run = for<'a> fn(&'a mut Shell, Arguments, Table) -> Running<'a>;
 
 /// Whose command it is.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -44,10 +45,31 @@ pub struct Command {
     pub about: &'static str,
     /// Lines to type, each with what it does.
     pub examples: &'static [(&'static str, &'static str)],
-    pub run: for<'a> fn(&'a mut Shell, Arguments, Table) -> Running<'a>,
+    pub run: Run,
 }
 
 impl Command {
+    /// The defaults of a command that `zkCli.sh` has: it needs a session, and takes no arguments.
+    pub const fn zkcli(name: &'static str, run: Run) -> Command {
+        Command {
+            name,
+            usage: "",
+            takes: Takes::Words,
+            words: (0, 0),
+            lists_options: false,
+            origin: Origin::Reference,
+            needs: Needs::Session,
+            about: "",
+            examples: &[],
+            run,
+        }
+    }
+
+    /// The same defaults, for a command that only Oxkeeper has.
+    pub const fn extension(name: &'static str, run: Run) -> Command {
+        Command { origin: Origin::Ours, ..Command::zkcli(name, run) }
+    }
+
     /// Why it was not run, and how it is called.
     pub fn misused(&self, failure: Failure) -> Failure {
         // The reference names a class in front of its reasons.

@@ -57,3 +57,11 @@ pub static COMMANDS: Table = Table(&[
     &commands::quit::COMMAND,
     &commands::quit::EXIT,
 ]);
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn every_command_has_a_summary() {
+        super::COMMANDS.iter().for_each(|command| assert_ne!(command.about, "", "{}", command.name));
+    }
+}

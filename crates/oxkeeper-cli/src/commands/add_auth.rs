@@ -1,22 +1,18 @@
 //! `addauth`: credentials for the session.
 
 use crate::arguments::{Arguments, Takes};
-use crate::command::{Command, Needs, Origin};
+use crate::command::Command;
 use crate::failure::{Failure, Outcome};
 use crate::shell::Shell;
 use oxkeeper_client::ClientError;
 
 pub const COMMAND: Command = Command {
-    name: "addauth",
     usage: "scheme auth",
     takes: Takes::Options(&[]),
     words: (1, 2),
-    lists_options: false,
-    origin: Origin::Reference,
-    needs: Needs::Session,
     about: "Add credentials to the session",
     examples: &[("addauth digest ann:secret", "authenticate as the digest user ann")],
-    run: |shell, arguments, _| Box::pin(run(shell, arguments)),
+    ..Command::zkcli("addauth", |shell, arguments, _| Box::pin(run(shell, arguments)))
 };
 
 async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {

@@ -1,25 +1,21 @@
 //! `addWatch`: a watch that stays.
 
 use crate::arguments::{Arguments, CommandOption, Takes};
-use crate::command::{Command, Needs, Origin};
+use crate::command::Command;
 use crate::failure::{Failure, Outcome};
 use crate::shell::Shell;
 use oxkeeper_client::call;
 
 pub const COMMAND: Command = Command {
-    name: "addWatch",
     usage: "[-m mode] path # optional mode is one of [PERSISTENT, PERSISTENT_RECURSIVE] - default is PERSISTENT_RECURSIVE",
     takes: Takes::Options(&[CommandOption::value("m", "mode")]),
     words: (1, usize::MAX),
-    lists_options: false,
-    origin: Origin::Reference,
-    needs: Needs::Session,
     about: "Add a persistent watch, recursive by default",
     examples: &[
         ("addWatch /app", "report every creation, change and deletion in the subtree"),
         ("addWatch -m PERSISTENT /app", "watch only the node and its list of children"),
     ],
-    run: |shell, arguments, _| Box::pin(run(shell, arguments)),
+    ..Command::zkcli("addWatch", |shell, arguments, _| Box::pin(run(shell, arguments)))
 };
 
 async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {

@@ -1,7 +1,7 @@
 //! `bench`: how fast the server answers this machine.
 
 use crate::arguments::{Arguments, CommandOption, Takes};
-use crate::command::{Command, Needs, Origin};
+use crate::command::Command;
 use crate::commands::common::number;
 use crate::failure::{Failure, Outcome, failed};
 use crate::output::Fields;
@@ -16,20 +16,16 @@ const NODES_MAX: usize = 10_000;
 const REQUESTS_MAX: usize = 5_000_000;
 
 pub const COMMAND: Command = Command {
-    name: "bench",
     usage: "[-t seconds] [-c requests] [-b bytes]",
     takes: Takes::Options(&[
         CommandOption::value("t", "total duration in seconds (default 4)"),
         CommandOption::value("c", "requests in flight (default 64)"),
         CommandOption::value("b", "bytes per node (default 100)"),
     ]),
-    words: (0, 0),
     lists_options: true,
-    origin: Origin::Ours,
-    needs: Needs::Session,
     about: "Measure throughput and latency over one connection\nIt creates, sets, gets and deletes its own ephemeral nodes.",
     examples: &[("bench", "64 requests in flight"), ("bench -c 1", "one request at a time")],
-    run: |shell, arguments, _| Box::pin(run(shell, arguments)),
+    ..Command::extension("bench", |shell, arguments, _| Box::pin(run(shell, arguments)))
 };
 
 struct Load {

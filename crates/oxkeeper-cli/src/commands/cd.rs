@@ -1,7 +1,7 @@
 //! `cd` and `pwd`: where relative paths begin.
 
-use crate::arguments::{Arguments, Takes};
-use crate::command::{Command, Needs, Origin};
+use crate::arguments::Arguments;
+use crate::command::{Command, Needs};
 use crate::failure::{Failure, Outcome};
 use crate::output::Fields;
 use crate::place;
@@ -9,20 +9,15 @@ use crate::shell::Shell;
 use oxkeeper_client::call;
 
 pub const COMMAND: Command = Command {
-    name: "cd",
     usage: "[path]",
-    takes: Takes::Words,
     words: (0, 1),
-    lists_options: false,
-    origin: Origin::Ours,
-    needs: Needs::Session,
     about: "Change the base of relative paths",
     examples: &[
         ("cd /app", "'get config' then reads /app/config"),
         ("cd ..", "go to the parent"),
         ("cd", "go to the root"),
     ],
-    run: |shell, arguments, _| Box::pin(run(shell, arguments)),
+    ..Command::extension("cd", |shell, arguments, _| Box::pin(run(shell, arguments)))
 };
 
 pub const PWD: Command = Command {

@@ -1,7 +1,7 @@
 //! `config`: the members of the ensemble.
 
 use crate::arguments::{Arguments, CommandOption, Takes};
-use crate::command::{Command, Needs, Origin};
+use crate::command::Command;
 use crate::failure::{Failure, Outcome};
 use crate::shell::Shell;
 use oxkeeper_client::call;
@@ -9,23 +9,18 @@ use oxkeeper_types::ensemble::{Ensemble, HostPort, MemberRules};
 use oxkeeper_types::path::CONFIG;
 
 pub const COMMAND: Command = Command {
-    name: "config",
     usage: "[-c] [-w] [-s]",
     takes: Takes::Options(&[
         CommandOption::flag("s", "stats"),
         CommandOption::flag("w", "watch"),
         CommandOption::flag("c", "client connection string"),
     ]),
-    words: (0, 0),
-    lists_options: false,
-    origin: Origin::Reference,
-    needs: Needs::Session,
     about: "Print the ensemble's membership",
     examples: &[
         ("config", "print each member and the configuration version"),
         ("config -c", "print the version and a client connect string"),
     ],
-    run: |shell, arguments, _| Box::pin(run(shell, arguments)),
+    ..Command::zkcli("config", |shell, arguments, _| Box::pin(run(shell, arguments)))
 };
 
 async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {

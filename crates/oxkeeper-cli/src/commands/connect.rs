@@ -1,21 +1,17 @@
 //! `connect`: another server, or the same anew.
 
-use crate::arguments::{Arguments, Takes};
-use crate::command::{Command, Needs, Origin};
+use crate::arguments::Arguments;
+use crate::command::{Command, Needs};
 use crate::failure::Outcome;
 use crate::shell::Shell;
 
 pub const COMMAND: Command = Command {
-    name: "connect",
     usage: "host:port",
-    takes: Takes::Words,
     words: (0, 1),
-    lists_options: false,
-    origin: Origin::Reference,
     needs: Needs::Nothing,
     about: "Start a new session",
     examples: &[("connect zk1:2181,zk2:2181/app", "connect to either server, with /app as the chroot")],
-    run: |shell, arguments, _| Box::pin(run(shell, arguments)),
+    ..Command::zkcli("connect", |shell, arguments, _| Box::pin(run(shell, arguments)))
 };
 
 async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {

@@ -1,7 +1,7 @@
 //! `cp` and `mv`: nodes at another path, or in another ensemble.
 
 use crate::arguments::{Arguments, CommandOption, Takes};
-use crate::command::{Command, Needs, Origin};
+use crate::command::Command;
 use crate::commands::common::{NODE_TYPES_NOTE, tell_change};
 use crate::failure::{Failure, Outcome};
 use crate::place;
@@ -12,7 +12,6 @@ use crate::subtree::location::Place;
 use crate::subtree::relocate;
 
 pub const COMMAND: Command = Command {
-    name: "cp",
     usage: "[-r] [-f] [-n] from to",
     takes: Takes::Options(&[
         CommandOption::flag("r", "copy recursively"),
@@ -21,15 +20,13 @@ pub const COMMAND: Command = Command {
     ]),
     words: (2, 2),
     lists_options: true,
-    origin: Origin::Ours,
-    needs: Needs::Session,
     about: "Copy nodes with their data and ACLs\nEphemeral nodes are skipped. TTL and container nodes become persistent.",
     examples: &[
         ("cp /app/config /app/config.old", "copy one node"),
         ("cp -r /app zk9:2181/app", "copy a subtree to another ensemble"),
         ("cp -r -f -n /app /app2", "preview a copy over existing nodes"),
     ],
-    run: |shell, arguments, _| Box::pin(run(shell, arguments)),
+    ..Command::extension("cp", |shell, arguments, _| Box::pin(run(shell, arguments)))
 };
 
 pub const MV: Command = Command {

@@ -2,7 +2,7 @@
 
 use crate::acl;
 use crate::arguments::{Arguments, CommandOption, Takes};
-use crate::command::{Command, Needs, Origin};
+use crate::command::Command;
 use crate::failure::{Failure, Outcome, check_path, keeper_error};
 use crate::output::Fields;
 use crate::shell::Shell;
@@ -11,7 +11,6 @@ use oxkeeper_types::acl::open_acl;
 use oxkeeper_types::node::TTL_MS_MAX;
 
 pub const COMMAND: Command = Command {
-    name: "create",
     usage: "[-s] [-e] [-c] [-t ttl] path [data] [acl]",
     takes: Takes::Options(&[
         CommandOption::flag("e", "ephemeral"),
@@ -21,9 +20,6 @@ pub const COMMAND: Command = Command {
         CommandOption::flag("p", "create missing parents: persistent, empty, open ACL").ours(),
     ]),
     words: (1, 3),
-    lists_options: false,
-    origin: Origin::Reference,
-    needs: Needs::Session,
     about: "Create a node",
     examples: &[
         ("create /app", "no data, open ACL"),
@@ -32,7 +28,7 @@ pub const COMMAND: Command = Command {
         ("create -e -s /app/worker- x", "ephemeral, with a sequence number"),
         ("create -t 60000 /app/lease", "expires after a minute without changes or children"),
     ],
-    run: |shell, arguments, _| Box::pin(run(shell, arguments)),
+    ..Command::zkcli("create", |shell, arguments, _| Box::pin(run(shell, arguments)))
 };
 
 async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {

@@ -1,23 +1,19 @@
 //! `delete`: one node.
 
 use crate::arguments::{Arguments, CommandOption, Takes};
-use crate::command::{Command, Needs, Origin};
+use crate::command::Command;
 use crate::commands::common::version;
 use crate::failure::Outcome;
 use crate::shell::Shell;
 use oxkeeper_client::call;
 
 pub const COMMAND: Command = Command {
-    name: "delete",
     usage: "[-v version] path",
     takes: Takes::Options(&[CommandOption::value("v", "version")]),
     words: (1, 2),
-    lists_options: false,
-    origin: Origin::Reference,
-    needs: Needs::Session,
     about: "Delete a node that has no children",
     examples: &[("delete /app/old", "at any version"), ("delete -v 3 /app/old", "only if the node is at version 3")],
-    run: |shell, arguments, _| Box::pin(run(shell, arguments)),
+    ..Command::zkcli("delete", |shell, arguments, _| Box::pin(run(shell, arguments)))
 };
 
 async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {

@@ -1,7 +1,7 @@
 //! `deleteall`: a node and everything below it.
 
 use crate::arguments::{Arguments, CommandOption, Takes};
-use crate::command::{Command, Needs, Origin};
+use crate::command::Command;
 use crate::failure::{Failure, Outcome, failed};
 use crate::shell::Shell;
 use crate::subtree::delete::batches;
@@ -10,19 +10,15 @@ use oxkeeper_client::Committing;
 use std::collections::VecDeque;
 
 pub const COMMAND: Command = Command {
-    name: "deleteall",
     usage: "path [-b batch size]",
     takes: Takes::Options(&[CommandOption::value("b", "batch size")]),
     words: (1, 1),
-    lists_options: false,
-    origin: Origin::Reference,
-    needs: Needs::Session,
     about: "Delete a node and all its descendants",
     examples: &[
         ("deleteall /app", "in transactions of up to 1000 nodes"),
         ("deleteall /app -b 0", "one node at a time"),
     ],
-    run: |shell, arguments, _| Box::pin(run(shell, arguments)),
+    ..Command::zkcli("deleteall", |shell, arguments, _| Box::pin(run(shell, arguments)))
 };
 
 /// Nodes in one transaction, unless said.

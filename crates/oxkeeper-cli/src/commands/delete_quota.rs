@@ -1,7 +1,7 @@
 //! `delquota`: limits of a subtree that are no more.
 
 use crate::arguments::{Arguments, CommandOption, Takes};
-use crate::command::{Command, Needs, Origin};
+use crate::command::Command;
 use crate::failure::{Failure, Outcome};
 use crate::quota::{self, SetLimit};
 use crate::shell::Shell;
@@ -11,7 +11,6 @@ use oxkeeper_tree::StatsTrack;
 use oxkeeper_types::path::QUOTA;
 
 pub const COMMAND: Command = Command {
-    name: "delquota",
     usage: "[-n|-b|-N|-B] path",
     takes: Takes::OneOf(&[
         CommandOption::flag("n", "num soft quota"),
@@ -20,12 +19,9 @@ pub const COMMAND: Command = Command {
         CommandOption::flag("B", "bytes hard quota"),
     ]),
     words: (1, 1),
-    lists_options: false,
-    origin: Origin::Reference,
-    needs: Needs::Session,
     about: "Remove a quota or one of its limits",
     examples: &[("delquota -n /app", "remove the soft node limit"), ("delquota /app", "remove all limits")],
-    run: |shell, arguments, _| Box::pin(run(shell, arguments)),
+    ..Command::zkcli("delquota", |shell, arguments, _| Box::pin(run(shell, arguments)))
 };
 
 async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {

@@ -1,7 +1,7 @@
 //! `diff`: what is not the same in two subtrees.
 
 use crate::arguments::{Arguments, CommandOption, Takes};
-use crate::command::{Command, Needs, Origin};
+use crate::command::Command;
 use crate::failure::{Failure, Outcome, failed};
 use crate::output::Fields;
 use crate::place;
@@ -12,19 +12,16 @@ use crate::terminal::{Colour, Colours, escaped};
 use similar::TextDiff;
 
 pub const COMMAND: Command = Command {
-    name: "diff",
     usage: "[-u] path other",
     takes: Takes::Options(&[CommandOption::flag("u", "show a unified diff of text data")]),
     words: (2, 2),
     lists_options: true,
-    origin: Origin::Ours,
-    needs: Needs::Session,
     about: "Compare the nodes, data and ACLs of two subtrees\nExits with status 1 if they differ.",
     examples: &[
         ("diff /app /app.old", "- is only in the first, + only in the second, ~ differs"),
         ("diff -u /app zk9:2181/app", "compare with another ensemble, line by line"),
     ],
-    run: |shell, arguments, _| Box::pin(run(shell, arguments)),
+    ..Command::extension("diff", |shell, arguments, _| Box::pin(run(shell, arguments)))
 };
 
 async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {

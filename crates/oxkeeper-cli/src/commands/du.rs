@@ -1,7 +1,7 @@
 //! `du`: how much stands where.
 
 use crate::arguments::{Arguments, CommandOption, Takes};
-use crate::command::{Command, Needs, Origin};
+use crate::command::Command;
 use crate::commands::common::{number, report_denied};
 use crate::failure::{Outcome, failed};
 use crate::output::Fields;
@@ -11,19 +11,16 @@ use crate::subtree::usage::{Sums, Usage};
 use crate::subtree::walk::{Reads, Walk};
 
 pub const COMMAND: Command = Command {
-    name: "du",
     usage: "[-d levels] [path]",
     takes: Takes::Options(&[CommandOption::value("d", "depth of the subtrees to list (default 1)")]),
     words: (0, 1),
     lists_options: true,
-    origin: Origin::Ours,
-    needs: Needs::Session,
     about: "Sum up the bytes and nodes of subtrees",
     examples: &[
         ("du /", "print bytes, nodes and path of each subtree, then the total"),
         ("du -d 0 /app", "print only the total"),
     ],
-    run: |shell, arguments, _| Box::pin(run(shell, arguments)),
+    ..Command::extension("du", |shell, arguments, _| Box::pin(run(shell, arguments)))
 };
 
 async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {

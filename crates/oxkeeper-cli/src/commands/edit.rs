@@ -1,7 +1,7 @@
 //! `edit`: the data of a node in an editor.
 
-use crate::arguments::{Arguments, Takes};
-use crate::command::{Command, Needs, Origin};
+use crate::arguments::Arguments;
+use crate::command::Command;
 use crate::commands::diff::lines;
 use crate::failure::{Failure, Outcome, failed};
 use crate::place;
@@ -14,16 +14,11 @@ use std::process::Command as Process;
 use std::{env, fs};
 
 pub const COMMAND: Command = Command {
-    name: "edit",
     usage: "path",
-    takes: Takes::Words,
     words: (1, 1),
-    lists_options: false,
-    origin: Origin::Ours,
-    needs: Needs::Session,
     about: "Edit a node's data in $VISUAL, $EDITOR or vi\nThe result is stored only if no other client has changed the node.",
     examples: &[("edit /app/config", "quit without saving to cancel")],
-    run: |shell, arguments, _| Box::pin(run(shell, arguments)),
+    ..Command::extension("edit", |shell, arguments, _| Box::pin(run(shell, arguments)))
 };
 
 async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {

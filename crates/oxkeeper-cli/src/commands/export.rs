@@ -1,7 +1,7 @@
 //! `export` and `import`: a node as a file of its bytes, a subtree as JSON.
 
 use crate::arguments::{Arguments, CommandOption, Takes};
-use crate::command::{Command, Needs, Origin};
+use crate::command::Command;
 use crate::commands::common::{NODE_TYPES_NOTE, tell_change};
 use crate::failure::{Failure, Outcome, failed};
 use crate::files;
@@ -17,19 +17,16 @@ use crate::subtree::walk::Walk;
 use std::io::BufWriter;
 
 pub const EXPORT: Command = Command {
-    name: "export",
     usage: "[-R] path file",
     takes: Takes::Options(&[CommandOption::flag("R", "export the subtree as JSON, with ACLs")]),
     words: (2, 2),
     lists_options: true,
-    origin: Origin::Ours,
-    needs: Needs::Session,
     about: "Save a node's data, or a subtree as JSON\nThe file - is standard output.",
     examples: &[
         ("export /app/logo logo.png", "save the exact bytes"),
         ("export -R /app app.json", "save all but ephemeral nodes, one per line"),
     ],
-    run: |shell, arguments, _| Box::pin(export(shell, arguments)),
+    ..Command::extension("export", |shell, arguments, _| Box::pin(export(shell, arguments)))
 };
 
 pub const IMPORT: Command = Command {

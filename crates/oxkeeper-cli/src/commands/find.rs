@@ -1,7 +1,7 @@
 //! `find`: nodes by name, by size, by number of children.
 
 use crate::arguments::{Arguments, CommandOption, Takes};
-use crate::command::{Command, Needs, Origin};
+use crate::command::Command;
 use crate::commands::common::{node_fields, number, report_denied};
 use crate::failure::{Outcome, failed};
 use crate::output::Fields;
@@ -11,7 +11,6 @@ use crate::subtree::search::{Greatest, NamePattern};
 use crate::subtree::walk::{Reads, Walk};
 
 pub const COMMAND: Command = Command {
-    name: "find",
     usage: "[-i] [-e] [-b count | -c count] [path] [name]",
     takes: Takes::Options(&[
         CommandOption::flag("i", "ignore case"),
@@ -21,8 +20,6 @@ pub const COMMAND: Command = Command {
     ]),
     words: (0, 2),
     lists_options: true,
-    origin: Origin::Ours,
-    needs: Needs::Session,
     about: "Find nodes by name, size or number of children",
     examples: &[
         ("find / conf", "names that contain 'conf'"),
@@ -30,7 +27,7 @@ pub const COMMAND: Command = Command {
         ("find -b 10 /", "the ten largest nodes"),
         ("find -c 10 /", "the ten nodes with the most children"),
     ],
-    run: |shell, arguments, _| Box::pin(run(shell, arguments)),
+    ..Command::extension("find", |shell, arguments, _| Box::pin(run(shell, arguments)))
 };
 
 async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {

@@ -2,7 +2,7 @@
 
 use super::sync;
 use crate::arguments::{Arguments, CommandOption, Takes};
-use crate::command::{Command, Needs, Origin};
+use crate::command::Command;
 use crate::failure::Outcome;
 use crate::files;
 use crate::output::Fields;
@@ -14,7 +14,6 @@ use base64::engine::general_purpose::STANDARD;
 use oxkeeper_client::call;
 
 pub const COMMAND: Command = Command {
-    name: "get",
     usage: "[-s] [-w] [-b] [-x] path",
     takes: Takes::Options(&[
         CommandOption::flag("s", "Print znode stats additionally"),
@@ -26,8 +25,6 @@ pub const COMMAND: Command = Command {
     ]),
     words: (1, 2),
     lists_options: true,
-    origin: Origin::Reference,
-    needs: Needs::Session,
     about: "Print the data of a node",
     examples: &[
         ("get /app/config", "print as text"),
@@ -36,7 +33,7 @@ pub const COMMAND: Command = Command {
         ("get -o logo.png /app/logo", "save the exact bytes to a file"),
         ("get -s -w /app", "also print the stat, and watch for the next change"),
     ],
-    run: |shell, arguments, _| Box::pin(run(shell, arguments)),
+    ..Command::zkcli("get", |shell, arguments, _| Box::pin(run(shell, arguments)))
 };
 
 async fn run(shell: &mut Shell, mut arguments: Arguments) -> Outcome {

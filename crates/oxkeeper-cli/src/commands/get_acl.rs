@@ -1,7 +1,7 @@
 //! `getAcl`: who may do what with a node.
 
 use crate::arguments::{Arguments, CommandOption, Takes};
-use crate::command::{Command, Needs, Origin};
+use crate::command::Command;
 use crate::failure::Outcome;
 use crate::output::Fields;
 use crate::print;
@@ -10,16 +10,12 @@ use crate::subtree::json::acl_text;
 use oxkeeper_client::call;
 
 pub const COMMAND: Command = Command {
-    name: "getAcl",
     usage: "[-s] path",
     takes: Takes::Options(&[CommandOption::flag("s", "stats")]),
     words: (1, 1),
-    lists_options: false,
-    origin: Origin::Reference,
-    needs: Needs::Session,
     about: "Print the ACL of a node",
     examples: &[("getAcl /app", "permissions are c create, d delete, r read, w write, a admin")],
-    run: |shell, arguments, _| Box::pin(run(shell, arguments)),
+    ..Command::zkcli("getAcl", |shell, arguments, _| Box::pin(run(shell, arguments)))
 };
 
 async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {

@@ -1,23 +1,19 @@
 //! `getAllChildrenNumber`: how many nodes are below one.
 
 use crate::arguments::{Arguments, Takes};
-use crate::command::{Command, Needs, Origin};
+use crate::command::Command;
 use crate::failure::Outcome;
 use crate::output::Fields;
 use crate::shell::Shell;
 use oxkeeper_client::call;
 
 pub const COMMAND: Command = Command {
-    name: "getAllChildrenNumber",
     usage: "path",
     takes: Takes::Options(&[]),
     words: (1, 1),
-    lists_options: false,
-    origin: Origin::Reference,
-    needs: Needs::Session,
     about: "Count the descendants of a node",
     examples: &[("getAllChildrenNumber /app", "count at every depth")],
-    run: |shell, arguments, _| Box::pin(run(shell, arguments)),
+    ..Command::zkcli("getAllChildrenNumber", |shell, arguments, _| Box::pin(run(shell, arguments)))
 };
 
 async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {

@@ -1,23 +1,19 @@
 //! `getEphemerals`: what goes with this session.
 
 use crate::arguments::{Arguments, Takes};
-use crate::command::{Command, Needs, Origin};
+use crate::command::Command;
 use crate::failure::{Failure, Outcome, check_path};
 use crate::output::Fields;
 use crate::print;
 use crate::shell::Shell;
 
 pub const COMMAND: Command = Command {
-    name: "getEphemerals",
     usage: "path",
     takes: Takes::Options(&[]),
     words: (0, 1),
-    lists_options: false,
-    origin: Origin::Reference,
-    needs: Needs::Session,
     about: "List this session's ephemeral nodes",
     examples: &[("getEphemerals", "list all of them"), ("getEphemerals /app", "list those with this path prefix")],
-    run: |shell, arguments, _| Box::pin(run(shell, arguments)),
+    ..Command::zkcli("getEphemerals", |shell, arguments, _| Box::pin(run(shell, arguments)))
 };
 
 async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {

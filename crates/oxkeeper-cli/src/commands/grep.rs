@@ -1,7 +1,7 @@
 //! `grep`: text in the data of nodes.
 
 use crate::arguments::{Arguments, CommandOption, Takes};
-use crate::command::{Command, Needs, Origin};
+use crate::command::Command;
 use crate::failure::{Failure, Outcome, failed};
 use crate::output::Fields;
 use crate::place;
@@ -11,19 +11,16 @@ use crate::subtree::walk::{Reads, Walk};
 use crate::terminal::{Colour, escaped};
 
 pub const COMMAND: Command = Command {
-    name: "grep",
     usage: "[-i] [-l] expression [path]",
     takes: Takes::Options(&[CommandOption::flag("i", "ignore case"), CommandOption::flag("l", "print only the paths")]),
     words: (1, 2),
     lists_options: true,
-    origin: Origin::Ours,
-    needs: Needs::Session,
     about: "Search node data for a regular expression",
     examples: &[
         ("grep timeout /app", "print path, line number and text of each match"),
         ("grep -l -i \"^user *=\" /", "ignore case and print only the paths"),
     ],
-    run: |shell, arguments, _| Box::pin(run(shell, arguments)),
+    ..Command::extension("grep", |shell, arguments, _| Box::pin(run(shell, arguments)))
 };
 
 async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {

@@ -1,21 +1,17 @@
 //! `help`: what there is, and how it is used.
 
-use crate::arguments::{Arguments, Takes};
-use crate::command::{Command, Needs, Origin, Table, option_list};
+use crate::arguments::Arguments;
+use crate::command::{Command, Needs, Table, option_list};
 use crate::failure::{Failure, Outcome};
 use crate::shell::Shell;
 
 pub const COMMAND: Command = Command {
-    name: "help",
     usage: "[command]",
-    takes: Takes::Words,
     words: (0, 1),
-    lists_options: false,
-    origin: Origin::Ours,
     needs: Needs::Nothing,
     about: "List the commands, or explain one",
     examples: &[("help create", "print the options and examples of create")],
-    run: |shell, arguments, table| Box::pin(run(shell, arguments, table)),
+    ..Command::extension("help", |shell, arguments, table| Box::pin(run(shell, arguments, table)))
 };
 
 async fn run(shell: &mut Shell, arguments: Arguments, table: Table) -> Outcome {

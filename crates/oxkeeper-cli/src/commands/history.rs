@@ -1,21 +1,14 @@
 //! `history`: what was typed.
 
-use crate::arguments::{Arguments, Takes};
-use crate::command::{Command, Needs, Origin};
+use crate::arguments::Arguments;
+use crate::command::{Command, Needs};
 use crate::failure::Outcome;
 use crate::shell::Shell;
 
 pub const COMMAND: Command = Command {
-    name: "history",
-    usage: "",
-    takes: Takes::Words,
-    words: (0, 0),
-    lists_options: false,
-    origin: Origin::Reference,
     needs: Needs::Nothing,
     about: "Print the last eleven commands",
-    examples: &[],
-    run: |shell, arguments, _| Box::pin(run(shell, arguments)),
+    ..Command::zkcli("history", |shell, arguments, _| Box::pin(run(shell, arguments)))
 };
 
 /// How many lines it shows, its own the last.

@@ -1,7 +1,7 @@
 //! `lock` and `elect`: a program that runs while this one holds a lock, or leads.
 
-use crate::arguments::{Arguments, Takes};
-use crate::command::{Command, Needs, Origin};
+use crate::arguments::Arguments;
+use crate::command::Command;
 use crate::failure::{Failure, Outcome, failed};
 use crate::job::Watchdog;
 use crate::place;
@@ -21,16 +21,11 @@ const EXIT_LOST: u8 = 75;
 const GRACE_MAX: Duration = Duration::from_secs(2);
 
 pub const LOCK: Command = Command {
-    name: "lock",
     usage: "path command [argument ..]",
-    takes: Takes::Words,
     words: (2, usize::MAX),
-    lists_options: false,
-    origin: Origin::Ours,
-    needs: Needs::Session,
     about: "Run a program while holding a lock\nExits with the program's status, or with 75 if the lock was lost.\nThe program is stopped if the lock is lost or the shell is killed.",
     examples: &[("lock /locks/report ./report.sh --all", "the program gets a fencing token in OXKEEPER_FENCE")],
-    run: |shell, arguments, _| Box::pin(run(shell, arguments, false)),
+    ..Command::extension("lock", |shell, arguments, _| Box::pin(run(shell, arguments, false)))
 };
 
 pub const ELECT: Command = Command {

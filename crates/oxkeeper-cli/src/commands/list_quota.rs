@@ -1,23 +1,19 @@
 //! `listquota`: the limits of a subtree.
 
 use crate::arguments::{Arguments, Takes};
-use crate::command::{Command, Needs, Origin};
+use crate::command::Command;
 use crate::failure::{Failure, Outcome};
 use crate::quota;
 use crate::shell::Shell;
 use crate::shell::server_path;
 
 pub const COMMAND: Command = Command {
-    name: "listquota",
     usage: "path",
     takes: Takes::Options(&[]),
     words: (1, 1),
-    lists_options: false,
-    origin: Origin::Reference,
-    needs: Needs::Session,
     about: "Print the quota and usage of a subtree",
     examples: &[("listquota /app", "-1 means no limit")],
-    run: |shell, arguments, _| Box::pin(run(shell, arguments)),
+    ..Command::zkcli("listquota", |shell, arguments, _| Box::pin(run(shell, arguments)))
 };
 
 async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {

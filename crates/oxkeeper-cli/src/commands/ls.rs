@@ -2,8 +2,8 @@
 
 use super::sync;
 use crate::arguments::{Arguments, CommandOption, Takes};
+use crate::command::Command;
 use crate::command::option_list;
-use crate::command::{Command, Needs, Origin};
 use crate::failure::{Failure, Outcome};
 use crate::output::Fields;
 use crate::print;
@@ -12,7 +12,6 @@ use crate::tree::visit;
 use oxkeeper_client::call;
 
 pub const COMMAND: Command = Command {
-    name: "ls",
     usage: "[-s] [-w] [-R] path",
     takes: Takes::Options(&[
         CommandOption::flag("?", "help"),
@@ -22,16 +21,13 @@ pub const COMMAND: Command = Command {
         sync::LINEARIZABLE,
     ]),
     words: (0, 2),
-    lists_options: false,
-    origin: Origin::Reference,
-    needs: Needs::Session,
     about: "List the children of a node",
     examples: &[
         ("ls /", "list the children of the root"),
         ("ls -R /app", "list /app and all its descendants, one path per line"),
         ("ls -w /app", "also watch for the next change of children"),
     ],
-    run: |shell, arguments, _| Box::pin(run(shell, arguments)),
+    ..Command::zkcli("ls", |shell, arguments, _| Box::pin(run(shell, arguments)))
 };
 
 async fn run(shell: &mut Shell, mut arguments: Arguments) -> Outcome {

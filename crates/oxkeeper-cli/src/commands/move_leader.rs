@@ -1,22 +1,18 @@
 //! `move-leader`: transfers leadership to another server.
 
 use crate::arguments::{Arguments, Takes};
-use crate::command::{Command, Needs, Origin};
+use crate::command::Command;
 use crate::failure::{Failure, Outcome};
 use crate::shell::Shell;
 use oxkeeper_client::{ClientError, call};
 
 pub const COMMAND: Command = Command {
-    name: "move-leader",
     usage: "id",
     takes: Takes::Options(&[]),
     words: (1, 1),
-    lists_options: false,
-    origin: Origin::Ours,
-    needs: Needs::Session,
     about: "Transfer leadership without disconnecting clients",
     examples: &[("move-leader 2", "make server 2 the leader; needs all permissions on /")],
-    run: |shell, arguments, _| Box::pin(run(shell, arguments)),
+    ..Command::extension("move-leader", |shell, arguments, _| Box::pin(run(shell, arguments)))
 };
 
 async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {

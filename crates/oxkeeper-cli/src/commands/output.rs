@@ -1,22 +1,18 @@
 //! `output`: the form of answers.
 
-use crate::arguments::{Arguments, Takes};
-use crate::command::{Command, Needs, Origin};
+use crate::arguments::Arguments;
+use crate::command::{Command, Needs};
 use crate::failure::{Failure, Outcome};
 use crate::output::Output;
 use crate::shell::Shell;
 
 pub const COMMAND: Command = Command {
-    name: "output",
     usage: "simple|json|table",
-    takes: Takes::Words,
     words: (1, 1),
-    lists_options: false,
-    origin: Origin::Ours,
     needs: Needs::Nothing,
     about: "Set the output format",
     examples: &[("output json", "print one JSON object per result or row")],
-    run: |shell, arguments, _| Box::pin(run(shell, arguments)),
+    ..Command::extension("output", |shell, arguments, _| Box::pin(run(shell, arguments)))
 };
 
 async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {

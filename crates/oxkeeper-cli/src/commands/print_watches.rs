@@ -1,21 +1,17 @@
 //! `printwatches`: whether events are shown.
 
-use crate::arguments::{Arguments, Takes};
-use crate::command::{Command, Needs, Origin};
+use crate::arguments::Arguments;
+use crate::command::{Command, Needs};
 use crate::failure::{Failure, Outcome};
 use crate::shell::Shell;
 
 pub const COMMAND: Command = Command {
-    name: "printwatches",
     usage: "on|off",
-    takes: Takes::Words,
     words: (0, 1),
-    lists_options: false,
-    origin: Origin::Reference,
     needs: Needs::Nothing,
     about: "Show or set whether watch events are printed",
     examples: &[("printwatches off", "stop printing events")],
-    run: |shell, arguments, _| Box::pin(run(shell, arguments)),
+    ..Command::zkcli("printwatches", |shell, arguments, _| Box::pin(run(shell, arguments)))
 };
 
 async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {

@@ -1,21 +1,14 @@
 //! `quit`: the end of the shell.
 
-use crate::arguments::{Arguments, Takes};
+use crate::arguments::Arguments;
 use crate::command::{Command, Needs, Origin};
 use crate::failure::Outcome;
 use crate::shell::Shell;
 
 pub const COMMAND: Command = Command {
-    name: "quit",
-    usage: "",
-    takes: Takes::Words,
-    words: (0, 0),
-    lists_options: false,
-    origin: Origin::Reference,
     needs: Needs::Nothing,
     about: "Exit with the status of the last command",
-    examples: &[],
-    run: |shell, arguments, _| Box::pin(run(shell, arguments)),
+    ..Command::zkcli("quit", |shell, arguments, _| Box::pin(run(shell, arguments)))
 };
 
 /// As the shells of systems call it, and the reference from 3.10 on.

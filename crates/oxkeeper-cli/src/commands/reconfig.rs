@@ -1,14 +1,13 @@
 //! `reconfig`: other members of the ensemble.
 
 use crate::arguments::{Arguments, CommandOption, Takes};
-use crate::command::{Command, Needs, Origin};
+use crate::command::Command;
 use crate::failure::{Failure, Outcome};
 use crate::shell::Shell;
 use oxkeeper_config::{properties, text};
 use oxkeeper_types::ensemble::{Ensemble, MemberRules};
 
 pub const COMMAND: Command = Command {
-    name: "reconfig",
     usage: "[-s] [-v version] [[-file path] | [-members serverID=host:port1:port2;port3[,...]*]] | [-add serverId=host:port1:port2;port3[,...]]* [-remove serverId[,...]*]",
     takes: Takes::Options(&[
         CommandOption::flag("s", "stats"),
@@ -18,17 +17,13 @@ pub const COMMAND: Command = Command {
         CommandOption::value("add", "comma-separated list of config strings for new servers"),
         CommandOption::value("remove", "comma-separated list of server IDs to remove"),
     ]),
-    words: (0, 0),
-    lists_options: false,
-    origin: Origin::Reference,
-    needs: Needs::Session,
     about: "Change the ensemble's membership",
     examples: &[
         ("reconfig -remove 3", "remove server 3"),
         ("reconfig -add server.4=zk4:2888:3888;2181", "add server 4"),
         ("reconfig -v 100000003 -file new.cfg", "replace the membership, if the configuration is at that version"),
     ],
-    run: |shell, arguments, _| Box::pin(run(shell, arguments)),
+    ..Command::zkcli("reconfig", |shell, arguments, _| Box::pin(run(shell, arguments)))
 };
 
 async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {

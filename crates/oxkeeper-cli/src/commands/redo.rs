@@ -1,22 +1,18 @@
 //! `redo`: a line of the history once more.
 
-use crate::arguments::{Arguments, Takes};
-use crate::command::{Command, Needs, Origin, Table};
+use crate::arguments::Arguments;
+use crate::command::{Command, Needs, Table};
 use crate::dispatch;
 use crate::failure::{Failure, Outcome};
 use crate::shell::Shell;
 
 pub const COMMAND: Command = Command {
-    name: "redo",
     usage: "cmdno",
-    takes: Takes::Words,
     words: (1, 1),
-    lists_options: false,
-    origin: Origin::Reference,
     needs: Needs::Nothing,
     about: "Repeat a command from the history",
     examples: &[("redo 3", "repeat command number 3")],
-    run: |shell, arguments, table| Box::pin(run(shell, arguments, table)),
+    ..Command::zkcli("redo", |shell, arguments, table| Box::pin(run(shell, arguments, table)))
 };
 
 async fn run(shell: &mut Shell, arguments: Arguments, table: Table) -> Outcome {

@@ -1,7 +1,7 @@
 //! `removewatches`: watches that are no more.
 
 use crate::arguments::{Arguments, CommandOption, Takes};
-use crate::command::{Command, Needs, Origin};
+use crate::command::Command;
 use crate::failure::{Failure, Outcome, check_path, keeper_error};
 use crate::output::Fields;
 use crate::print;
@@ -10,7 +10,6 @@ use crate::shell::server_path;
 use oxkeeper_client::{ErrorCode, WatchKind, call};
 
 pub const COMMAND: Command = Command {
-    name: "removewatches",
     usage: "path [-c|-d|-a] [-l]",
     takes: Takes::Options(&[
         CommandOption::flag("c", "child watcher type"),
@@ -21,12 +20,9 @@ pub const COMMAND: Command = Command {
         CommandOption::flag("l", "remove locally when there is no server connection"),
     ]),
     words: (1, 1),
-    lists_options: false,
-    origin: Origin::Reference,
-    needs: Needs::Session,
     about: "Remove this session's watches from a node",
     examples: &[("removewatches /app", "remove all watches"), ("removewatches /app -d", "remove data watches")],
-    run: |shell, arguments, _| Box::pin(run(shell, arguments)),
+    ..Command::zkcli("removewatches", |shell, arguments, _| Box::pin(run(shell, arguments)))
 };
 
 /// All watches, whatever they are on.

@@ -1,7 +1,7 @@
 //! `set`: other data for a node.
 
 use crate::arguments::{Arguments, CommandOption, Takes};
-use crate::command::{Command, Needs, Origin};
+use crate::command::Command;
 use crate::commands::common::version;
 use crate::failure::{Failure, Outcome};
 use crate::files;
@@ -11,7 +11,6 @@ use base64::engine::general_purpose::STANDARD;
 use oxkeeper_client::call;
 
 pub const COMMAND: Command = Command {
-    name: "set",
     usage: "path data [-s] [-v version] [-b]",
     takes: Takes::Options(&[
         CommandOption::flag("s", "Print znode stats additionally"),
@@ -20,8 +19,6 @@ pub const COMMAND: Command = Command {
     ]),
     words: (2, 2),
     lists_options: true,
-    origin: Origin::Reference,
-    needs: Needs::Session,
     about: "Set the data of a node",
     examples: &[
         ("set /app/motto \"two words\"", "quote data that contains spaces"),
@@ -30,7 +27,7 @@ pub const COMMAND: Command = Command {
         ("set /app/logo @logo.png", "read a file; write @@ for a literal @ (not as zkCli.sh)"),
         ("set /app/config -", "read standard input (not as zkCli.sh)"),
     ],
-    run: |shell, arguments, _| Box::pin(run(shell, arguments)),
+    ..Command::zkcli("set", |shell, arguments, _| Box::pin(run(shell, arguments)))
 };
 
 async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {

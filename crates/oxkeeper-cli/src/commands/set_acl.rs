@@ -2,7 +2,7 @@
 
 use crate::acl;
 use crate::arguments::{Arguments, CommandOption, Takes};
-use crate::command::{Command, Needs, Origin};
+use crate::command::Command;
 use crate::commands::common::version;
 use crate::failure::{Failure, Outcome, check_path};
 use crate::shell::Shell;
@@ -10,7 +10,6 @@ use crate::tree::visit;
 use oxkeeper_client::{Acl, call};
 
 pub const COMMAND: Command = Command {
-    name: "setAcl",
     usage: "[-s] [-v version] [-R] path acl",
     takes: Takes::Options(&[
         CommandOption::flag("s", "stats"),
@@ -18,15 +17,12 @@ pub const COMMAND: Command = Command {
         CommandOption::flag("R", "recursive"),
     ]),
     words: (2, 2),
-    lists_options: false,
-    origin: Origin::Reference,
-    needs: Needs::Session,
     about: "Set the ACL of a node",
     examples: &[
         ("setAcl /app world:anyone:r", "make the node read-only for everyone"),
         ("setAcl -R /app auth::cdrwa", "restrict the subtree to this session's authenticated identities"),
     ],
-    run: |shell, arguments, _| Box::pin(run(shell, arguments)),
+    ..Command::zkcli("setAcl", |shell, arguments, _| Box::pin(run(shell, arguments)))
 };
 
 async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {

@@ -1,7 +1,7 @@
 //! `setquota`: limits for a subtree.
 
 use crate::arguments::{Arguments, CommandOption, Takes};
-use crate::command::{Command, Needs, Origin};
+use crate::command::Command;
 use crate::failure::{Failure, Outcome};
 use crate::quota::{self, SetLimit};
 use crate::shell::Shell;
@@ -13,7 +13,6 @@ use oxkeeper_types::acl::open_acl;
 use oxkeeper_types::path::{QUOTA, QUOTA_LIMITS_NODE, parent};
 
 pub const COMMAND: Command = Command {
-    name: "setquota",
     usage: "-n|-b|-N|-B val path",
     takes: Takes::OneRequired(&[
         CommandOption::value("n", "num soft quota"),
@@ -22,15 +21,12 @@ pub const COMMAND: Command = Command {
         CommandOption::value("B", "bytes hard quota"),
     ]),
     words: (1, 1),
-    lists_options: false,
-    origin: Origin::Reference,
-    needs: Needs::Session,
     about: "Limit the nodes or bytes in a subtree",
     examples: &[
         ("setquota -n 1000 /app", "soft limit: the server logs a warning above 1000 nodes"),
         ("setquota -B 1000000 /app", "hard limit: with enforceQuota, writes beyond 1 MB are rejected"),
     ],
-    run: |shell, arguments, _| Box::pin(run(shell, arguments)),
+    ..Command::zkcli("setquota", |shell, arguments, _| Box::pin(run(shell, arguments)))
 };
 
 /// Of a quota before its first limit, and of one that the server has not counted yet.

@@ -2,25 +2,21 @@
 
 use super::sync;
 use crate::arguments::{Arguments, CommandOption, Takes};
-use crate::command::{Command, Needs, Origin};
+use crate::command::Command;
 use crate::failure::{Failure, Outcome};
 use crate::shell::Shell;
 use oxkeeper_client::call;
 
 pub const COMMAND: Command = Command {
-    name: "stat",
     usage: "[-w] path",
     takes: Takes::Options(&[CommandOption::flag("w", "watch"), sync::LINEARIZABLE]),
     words: (1, 2),
-    lists_options: false,
-    origin: Origin::Reference,
-    needs: Needs::Session,
     about: "Print the metadata of a node",
     examples: &[
         ("stat /app", "print versions, times, owner and sizes"),
         ("stat -w /app/ready", "also watch for its creation, change or deletion"),
     ],
-    run: |shell, arguments, _| Box::pin(run(shell, arguments)),
+    ..Command::zkcli("stat", |shell, arguments, _| Box::pin(run(shell, arguments)))
 };
 
 async fn run(shell: &mut Shell, mut arguments: Arguments) -> Outcome {

@@ -1,7 +1,7 @@
 //! `status` and `top`: all servers of the connect string in one table.
 
 use crate::arguments::{Arguments, CommandOption, Takes};
-use crate::command::{Command, Needs, Origin};
+use crate::command::{Command, Needs};
 use crate::commands::common::number;
 use crate::failure::{Failure, Outcome};
 use crate::output::{Fields, Output};
@@ -15,16 +15,10 @@ use std::time::Duration;
 use tokio::time::sleep;
 
 pub const STATUS: Command = Command {
-    name: "status",
-    usage: "",
-    takes: Takes::Words,
-    words: (0, 0),
-    lists_options: false,
-    origin: Origin::Ours,
     needs: Needs::Nothing,
     about: "Print the state of each server in the connect string\nExits with status 1 if any of them is not serving.",
     examples: &[("status", "print ID, mode, zxid, lag, latency, connections, nodes and version")],
-    run: |shell, arguments, _| Box::pin(status(shell, arguments)),
+    ..Command::extension("status", |shell, arguments, _| Box::pin(status(shell, arguments)))
 };
 
 pub const TOP: Command = Command {

@@ -1,23 +1,19 @@
 //! `sync`: a server that has caught up.
 
 use crate::arguments::{Arguments, CommandOption, Takes};
-use crate::command::{Command, Needs, Origin};
+use crate::command::Command;
 use crate::failure::{Failure, Outcome};
 use crate::shell::Shell;
 use crate::shell::server_path;
 use oxkeeper_client::call;
 
 pub const COMMAND: Command = Command {
-    name: "sync",
     usage: "path",
     takes: Takes::Options(&[]),
     words: (1, 1),
-    lists_options: false,
-    origin: Origin::Reference,
-    needs: Needs::Session,
     about: "Wait until the server has caught up with the leader",
     examples: &[("sync /", "later reads see all earlier writes; the path does not matter")],
-    run: |shell, arguments, _| Box::pin(run(shell, arguments)),
+    ..Command::zkcli("sync", |shell, arguments, _| Box::pin(run(shell, arguments)))
 };
 
 pub(super) const LINEARIZABLE: CommandOption =

@@ -1,7 +1,7 @@
 //! `tree`: a subtree drawn as one.
 
 use crate::arguments::{Arguments, CommandOption, Takes};
-use crate::command::{Command, Needs, Origin};
+use crate::command::Command;
 use crate::commands::common::{node_fields, number, report_denied};
 use crate::failure::{Outcome, failed};
 use crate::place;
@@ -10,7 +10,6 @@ use crate::subtree::walk::{Reads, Walk};
 use oxkeeper_types::path as paths;
 
 pub const COMMAND: Command = Command {
-    name: "tree",
     usage: "[-d levels] [-s] [path]",
     takes: Takes::Options(&[
         CommandOption::value("d", "maximum depth"),
@@ -18,11 +17,9 @@ pub const COMMAND: Command = Command {
     ]),
     words: (0, 1),
     lists_options: true,
-    origin: Origin::Ours,
-    needs: Needs::Session,
     about: "Draw a subtree",
     examples: &[("tree /app", "draw all levels"), ("tree -d 1 -s /", "draw the first level, with sizes")],
-    run: |shell, arguments, _| Box::pin(run(shell, arguments)),
+    ..Command::extension("tree", |shell, arguments, _| Box::pin(run(shell, arguments)))
 };
 
 async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {

@@ -2,7 +2,7 @@
 
 use crate::acl;
 use crate::arguments::{Arguments, Takes};
-use crate::command::{Command, Needs, Origin};
+use crate::command::Command;
 use crate::commands::common::{number, version};
 use crate::commands::{create, delete, set};
 use crate::failure::{Failure, Outcome, failed};
@@ -15,13 +15,8 @@ use oxkeeper_types::acl::open_acl;
 use std::time::Duration;
 
 pub const COMMAND: Command = Command {
-    name: "txn",
     usage: "command [command ..]",
-    takes: Takes::Words,
     words: (1, usize::MAX),
-    lists_options: false,
-    origin: Origin::Ours,
-    needs: Needs::Session,
     about: "Run create, set, delete and check atomically\nPut each command in quotes.",
     examples: &[
         ("txn \"check /app 3\" \"set /app/a 1\" \"delete /app/b\"", "only if /app is at version 3"),
@@ -30,7 +25,7 @@ pub const COMMAND: Command = Command {
             "use the other kind of quotes inside a command",
         ),
     ],
-    run: |shell, arguments, _| Box::pin(run(shell, arguments)),
+    ..Command::extension("txn", |shell, arguments, _| Box::pin(run(shell, arguments)))
 };
 
 async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {

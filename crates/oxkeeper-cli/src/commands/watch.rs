@@ -1,7 +1,7 @@
 //! `watch`: changes as they come.
 
 use crate::arguments::{Arguments, CommandOption, Takes};
-use crate::command::{Command, Needs, Origin};
+use crate::command::Command;
 use crate::commands::common::number;
 use crate::failure::{Failure, Outcome, failed};
 use crate::output::Fields;
@@ -11,7 +11,6 @@ use crate::shell::Shell;
 use oxkeeper_client::Watched;
 
 pub const COMMAND: Command = Command {
-    name: "watch",
     usage: "[-R] [-n count] path",
     takes: Takes::Options(&[
         CommandOption::flag("R", "watch recursively"),
@@ -19,14 +18,12 @@ pub const COMMAND: Command = Command {
     ]),
     words: (0, 1),
     lists_options: true,
-    origin: Origin::Ours,
-    needs: Needs::Session,
     about: "Print changes to a node until Ctrl-C",
     examples: &[
         ("watch -R /app", "print type, path and zxid of each event in the subtree"),
         ("watch -n 1 /app/ready", "wait for the next change"),
     ],
-    run: |shell, arguments, _| Box::pin(run(shell, arguments)),
+    ..Command::extension("watch", |shell, arguments, _| Box::pin(run(shell, arguments)))
 };
 
 /// Keeps the shell from telling the same events in its own way; also when the command is given up.

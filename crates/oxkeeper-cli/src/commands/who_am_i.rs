@@ -1,22 +1,14 @@
 //! `whoami`: the identities of this session.
 
-use crate::arguments::{Arguments, Takes};
-use crate::command::{Command, Needs, Origin};
+use crate::arguments::Arguments;
+use crate::command::Command;
 use crate::failure::{Failure, Outcome};
 use crate::output::Fields;
 use crate::shell::Shell;
 
 pub const COMMAND: Command = Command {
-    name: "whoami",
-    usage: "",
-    takes: Takes::Words,
-    words: (0, 0),
-    lists_options: false,
-    origin: Origin::Reference,
-    needs: Needs::Session,
     about: "Print the identities of the session",
-    examples: &[],
-    run: |shell, arguments, _| Box::pin(run(shell, arguments)),
+    ..Command::zkcli("whoami", |shell, arguments, _| Box::pin(run(shell, arguments)))
 };
 
 async fn run(shell: &mut Shell, _: Arguments) -> Outcome {
