@@ -2,13 +2,12 @@
 //!
 //! Without it, a reader finds the zeros at the end of the current log, then records that were appended meanwhile, and reports corruption.
 
-use crate::disk::{DirEntry, Disk, DiskFile, read_all};
+use crate::disk::{Disk, DiskFile, read_all};
 use crate::error::{StorageError, StorageResult};
 use crate::names::{Dirs, LAST_SYNCED, list_logs};
 use crate::overlay_disk::OverlayDisk;
-use std::collections::BTreeMap;
+use crate::read_only_disk::ReadOnlyDisk;
 use std::io;
-use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 /// Hides files created and log records appended after this call. Writes to the view stay in memory.
@@ -20,7 +19,8 @@ pub fn freeze(disk: Arc<dyn Disk>, dirs: &Dirs) -> StorageResult<OverlayDisk> {
     let last_synced = read_all(&*disk, &marker);
     let listings =
         [&dirs.snapshots, &dirs.logs].into_iter().filter_map(|dir| Some((dir.clone(), disk.list(dir).ok()?)));
-    let view = OverlayDisk::new(Arc::new(FixedListings { listings: listings.collect(), disk }));
+    let below = ReadOnlyDisk { listings: listings.collect(), ..ReadOnlyDisk::new(disk, Arc::new(|_| Ok(()))) };
+    let view = OverlayDisk::new(Arc::new(below));
     if let Ok(bytes) = last_synced {
         view.create(&marker)
             .and_then(|file| file.write_at(0, &bytes))
@@ -49,49 +49,6 @@ fn pin_padding(file: &dyn DiskFile) -> io::Result<()> {
     }
     file.set_length(end)?;
     file.set_length(length)
-}
-
-/// A read-only disk that lists some directories as they once were.
-struct FixedListings {
-    disk: Arc<dyn Disk>,
-    listings: BTreeMap<PathBuf, Vec<DirEntry>>,
-}
-
-fn read_only<T>() -> io::Result<T> {
-    Err(io::ErrorKind::ReadOnlyFilesystem.into())
-}
-
-impl Disk for FixedListings {
-    fn list(&self, dir: &Path) -> io::Result<Vec<DirEntry>> {
-        self.listings.get(dir).cloned().map_or_else(|| self.disk.list(dir), Ok)
-    }
-    fn open_read(&self, path: &Path) -> io::Result<Box<dyn DiskFile>> {
-        self.disk.open_read(path)
-    }
-    fn is_dir(&self, path: &Path) -> bool {
-        self.disk.is_dir(path)
-    }
-    fn exists(&self, path: &Path) -> bool {
-        self.disk.exists(path)
-    }
-    fn create(&self, _: &Path) -> io::Result<Box<dyn DiskFile>> {
-        read_only()
-    }
-    fn open(&self, _: &Path) -> io::Result<Box<dyn DiskFile>> {
-        read_only()
-    }
-    fn rename(&self, _: &Path, _: &Path) -> io::Result<()> {
-        read_only()
-    }
-    fn remove(&self, _: &Path) -> io::Result<()> {
-        read_only()
-    }
-    fn create_dir_all(&self, _: &Path) -> io::Result<()> {
-        read_only()
-    }
-    fn sync_dir(&self, _: &Path) -> io::Result<()> {
-        read_only()
-    }
 }
 
 #[cfg(test)]

@@ -22,6 +22,7 @@ pub mod names;
 pub mod overlay_disk;
 pub mod persist;
 pub mod purge;
+mod read_only_disk;
 pub mod real_disk;
 pub mod recover;
 pub mod recovery;

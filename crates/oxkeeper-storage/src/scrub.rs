@@ -2,22 +2,20 @@
 //!
 //! The scrub changes nothing and has no clock. The caller throttles or cancels it through a [`Pace`] callback.
 
-use crate::disk::{DirEntry, Disk, DiskFile};
+use crate::disk::Disk;
 use crate::error::{StorageError, StorageResult};
 use crate::log::reader::{LogFileReader, Next, Opened, Stop};
 use crate::names::{Dirs, LogFile, list_logs, list_snapshots, logs_from};
+use crate::read_only_disk::ReadOnlyDisk;
 use crate::snapshot::verify;
 use oxkeeper_types::Zxid;
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 
 #[allow(deprecated)]
 pub use crate::legacy::Rotten;
-
-/// Called with the size of each read, before it happens. An error cancels the scrub, but it must not be `Interrupted`,
-/// which retries the read.
-pub type Pace = Arc<dyn Fn(usize) -> io::Result<()> + Send + Sync>;
+pub use crate::read_only_disk::Pace;
 
 /// A corrupt or unreadable file.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -30,7 +28,7 @@ pub struct CorruptFile {
 
 /// Verifies every snapshot, and every log file except the live one. Ignores files that are purged meanwhile.
 pub fn scrub(disk: Arc<dyn Disk>, dirs: &Dirs, pace: Pace) -> StorageResult<Vec<CorruptFile>> {
-    let paced = Paced { disk, pace, bypass_cache: true };
+    let paced = ReadOnlyDisk { bypass_cache: true, ..ReadOnlyDisk::new(disk, pace) };
     let (disk, pace) = (&*paced.disk, &paced.pace);
     let mut found = Vec::new();
     let mut base = None;
@@ -81,76 +79,5 @@ fn read_to_end(disk: &dyn Disk, log: &LogFile) -> StorageResult<()> {
 
 /// A read-only view of `disk` that calls `pace` before each read.
 pub fn read_only_view(disk: Arc<dyn Disk>, pace: Pace) -> Arc<dyn Disk> {
-    Arc::new(Paced { disk, pace, bypass_cache: false })
-}
-
-struct Paced {
-    disk: Arc<dyn Disk>,
-    pace: Pace,
-    bypass_cache: bool,
-}
-
-struct PacedFile {
-    file: Box<dyn DiskFile>,
-    pace: Pace,
-}
-
-fn read_only<T>() -> io::Result<T> {
-    Err(io::Error::new(io::ErrorKind::Unsupported, "this view of the disk is read-only"))
-}
-
-impl Disk for Paced {
-    fn create(&self, _: &Path) -> io::Result<Box<dyn DiskFile>> {
-        read_only()
-    }
-    fn open(&self, _: &Path) -> io::Result<Box<dyn DiskFile>> {
-        read_only()
-    }
-    fn open_read(&self, path: &Path) -> io::Result<Box<dyn DiskFile>> {
-        let file = if self.bypass_cache { self.disk.open_cold(path)? } else { self.disk.open_read(path)? };
-        Ok(Box::new(PacedFile { file, pace: self.pace.clone() }))
-    }
-    fn rename(&self, _: &Path, _: &Path) -> io::Result<()> {
-        read_only()
-    }
-    fn remove(&self, _: &Path) -> io::Result<()> {
-        read_only()
-    }
-    fn list(&self, dir: &Path) -> io::Result<Vec<DirEntry>> {
-        self.disk.list(dir)
-    }
-    fn create_dir_all(&self, _: &Path) -> io::Result<()> {
-        read_only()
-    }
-    fn is_dir(&self, path: &Path) -> bool {
-        self.disk.is_dir(path)
-    }
-    fn exists(&self, path: &Path) -> bool {
-        self.disk.exists(path)
-    }
-    fn sync_dir(&self, _: &Path) -> io::Result<()> {
-        read_only()
-    }
-}
-
-impl DiskFile for PacedFile {
-    fn read_at(&self, offset: u64, into: &mut [u8]) -> io::Result<usize> {
-        (self.pace)(into.len())?;
-        self.file.read_at(offset, into)
-    }
-    fn write_at(&self, _: u64, _: &[u8]) -> io::Result<()> {
-        read_only()
-    }
-    fn sync_data(&self) -> io::Result<()> {
-        read_only()
-    }
-    fn set_length(&self, _: u64) -> io::Result<()> {
-        read_only()
-    }
-    fn allocate(&self, _: u64) -> io::Result<()> {
-        read_only()
-    }
-    fn length(&self) -> io::Result<u64> {
-        self.file.length()
-    }
+    Arc::new(ReadOnlyDisk::new(disk, pace))
 }
