@@ -4,6 +4,7 @@ use crate::disk::{DirEntry, Disk, DiskFile, is_whole_blocks};
 use crate::names::{is_tmp_name, tmp_name};
 use std::fs::{self, File, OpenOptions};
 use std::io;
+use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
@@ -88,8 +89,7 @@ impl Disk for RealDisk {
         path.exists()
     }
     fn sync_dir(&self, dir: &Path) -> io::Result<()> {
-        // Only Unix can open and sync a directory.
-        if cfg!(unix) { File::open(dir)?.sync_all() } else { Ok(()) }
+        File::open(dir)?.sync_all()
     }
     #[cfg(target_os = "linux")]
     fn space(&self, dir: &Path) -> Option<crate::space::Space> {
@@ -150,7 +150,7 @@ impl DiskFile for RealFile {
     fn read_at(&self, offset: u64, into: &mut [u8]) -> io::Result<usize> {
         let mut done = 0;
         while done < into.len() {
-            match read_once(&self.file, &mut into[done..], offset + done as u64) {
+            match self.file.read_at(&mut into[done..], offset + done as u64) {
                 Ok(0) => break,
                 Ok(n) => done += n,
                 Err(e) if e.kind() == io::ErrorKind::Interrupted => {}
@@ -161,11 +161,11 @@ impl DiskFile for RealFile {
     }
     fn write_at(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
         self.unsynced.store(true, Relaxed);
-        write_all(&self.file, bytes, offset)
+        self.file.write_all_at(bytes, offset)
     }
     fn write_durable_at(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
         if let Some(direct) = self.direct_for(offset, bytes) {
-            match write_all(direct, bytes, offset) {
+            match direct.write_all_at(bytes, offset) {
                 // The device has larger blocks, or direct I/O is unsupported after all: use the page cache from now on.
                 Err(error) if error.kind() == io::ErrorKind::InvalidInput => self.direct_refused.store(true, Relaxed),
                 Ok(()) if self.unsynced.load(Relaxed) => return self.sync_data(),
@@ -195,27 +195,6 @@ impl DiskFile for RealFile {
     fn length(&self) -> io::Result<u64> {
         Ok(self.file.metadata()?.len())
     }
-}
-
-#[cfg(unix)]
-fn read_once(file: &File, into: &mut [u8], offset: u64) -> io::Result<usize> {
-    std::os::unix::fs::FileExt::read_at(file, into, offset)
-}
-#[cfg(unix)]
-fn write_all(file: &File, bytes: &[u8], offset: u64) -> io::Result<()> {
-    std::os::unix::fs::FileExt::write_all_at(file, bytes, offset)
-}
-#[cfg(windows)]
-fn read_once(file: &File, into: &mut [u8], offset: u64) -> io::Result<usize> {
-    std::os::windows::fs::FileExt::seek_read(file, into, offset)
-}
-#[cfg(windows)]
-fn write_all(file: &File, bytes: &[u8], offset: u64) -> io::Result<()> {
-    let mut done = 0;
-    while done < bytes.len() {
-        done += std::os::windows::fs::FileExt::seek_write(file, &bytes[done..], offset + done as u64)?;
-    }
-    Ok(())
 }
 
 #[cfg(target_os = "linux")]
