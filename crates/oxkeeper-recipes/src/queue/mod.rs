@@ -21,12 +21,17 @@ use oxkeeper_client::{Client, ClientError};
 use std::time::{SystemTime, UNIX_EPOCH};
 
 /// An error from consuming a queue.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum QueueError {
     /// A request failed.
+    #[error("{0}")]
     Client(ClientError),
     /// A node was not in Curator's item format. It was removed so that it does not block the queue.
+    #[error(
+        "{path} is not a valid queue item: its data {reason}; the node was removed, and this error holds its {} bytes",
+        data.len()
+    )]
     Damaged {
         /// The node's path.
         path: String,
@@ -42,21 +47,6 @@ impl From<ClientError> for QueueError {
         QueueError::Client(error)
     }
 }
-
-impl std::fmt::Display for QueueError {
-    fn fmt(&self, f: &mut std::fmt::Formatter) -> std::fmt::Result {
-        match self {
-            QueueError::Client(error) => error.fmt(f),
-            QueueError::Damaged { path, reason, data } => write!(
-                f,
-                "{path} is not a valid queue item: its data {reason}; the node was removed, and this error holds its {} bytes",
-                data.len()
-            ),
-        }
-    }
-}
-
-impl std::error::Error for QueueError {}
 
 /// A FIFO queue with one raw item per node (ZooKeeper's queue recipe, Curator's `SimpleDistributedQueue`).
 ///

@@ -1,5 +1,6 @@
 //! Formatting shared by several commands.
 
+use jiff::{Timestamp, tz::TimeZone};
 use oxkeeper_replica::output::Mode;
 use oxkeeper_types::Millis;
 
@@ -28,27 +29,12 @@ pub fn average(value: f64) -> String {
 
 /// A date as Java's `Date.toString` prints it in UTC: `Tue Nov 24 01:23:10 UTC 2026`.
 pub fn date(at: Millis) -> String {
-    let seconds = at.0.div_euclid(1000);
-    let (days, in_day) = (seconds.div_euclid(86_400), seconds.rem_euclid(86_400));
-    let (year, month, day) = civil(days);
-    let weekday = ["Thu", "Fri", "Sat", "Sun", "Mon", "Tue", "Wed"][days.rem_euclid(7) as usize];
-    let months = ["Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec"];
-    let (h, m, s) = (in_day / 3600, in_day / 60 % 60, in_day % 60);
-    format!("{weekday} {} {day:02} {h:02}:{m:02}:{s:02} UTC {year}", months[month as usize - 1])
-}
-
-/// Year, month and day of a number of days since 1970 (the proleptic Gregorian calendar, in eras of 400 years that begin
-/// in March, so that the leap day is the last of its year).
-fn civil(days: i64) -> (i64, i64, i64) {
-    let days = days + 719_468;
-    let era = days.div_euclid(146_097);
-    let of_era = days.rem_euclid(146_097);
-    let year_of_era = (of_era - of_era / 1460 + of_era / 36_524 - of_era / 146_096) / 365;
-    let of_year = of_era - (365 * year_of_era + year_of_era / 4 - year_of_era / 100);
-    let shifted = (5 * of_year + 2) / 153;
-    let day = of_year - (153 * shifted + 2) / 5 + 1;
-    let month = if shifted < 10 { shifted + 3 } else { shifted - 9 };
-    (era * 400 + year_of_era + i64::from(month <= 2), month, day)
+    // The calendar repeats every 400 years, so any value fits into jiff's range.
+    const ERA_MS: i64 = 146_097 * 86_400_000;
+    let time = Timestamp::from_millisecond(at.0.rem_euclid(ERA_MS)).expect("a time between 1970 and 2370");
+    let time = TimeZone::UTC.to_datetime(time);
+    let year = i64::from(time.year()) + 400 * at.0.div_euclid(ERA_MS);
+    format!("{} UTC {year}", time.strftime("%a %b %d %H:%M:%S"))
 }
 
 #[cfg(test)]

@@ -10,6 +10,7 @@ const ERA_MS: i64 = 146_097 * 86_400_000;
 /// The range from the year 1200 to 9900, which is formatted without shifting.
 const FIRST_MS: i64 = -24_298_876_800_000;
 const LAST_MS: i64 = 250_246_627_200_000;
+const CLOCK: &str = "%-I:%M:%S %p";
 
 /// Formats milliseconds since the Unix epoch.
 pub struct Dates(TimeZone);
@@ -51,32 +52,27 @@ impl Dates {
     /// `DateFormat` SHORT and LONG: `11/24/26, 2:01:00 AM UTC`.
     pub fn short_with_zone(&self, millis: i64) -> String {
         let (at, _) = self.at(millis);
-        format!("{}/{}/{:02}, {} {}", at.month(), at.day(), at.year().rem_euclid(100), clock(&at), self.zone(&at))
+        format!(
+            "{}/{}/{:02}, {} {}",
+            at.month(),
+            at.day(),
+            at.year().rem_euclid(100),
+            at.strftime(CLOCK),
+            self.zone(&at)
+        )
     }
 
     /// `DateFormat`'s default: `Nov 24, 2026, 2:01:00 AM`.
     pub fn medium(&self, millis: i64) -> String {
         let (at, later) = self.at(millis);
-        format!("{} {}, {}, {}", month(&at), at.day(), i64::from(at.year()) + later, clock(&at))
+        format!("{}, {}, {}", at.strftime("%b %-d"), i64::from(at.year()) + later, at.strftime(CLOCK))
     }
 
     /// `Date.toString`: `Tue Nov 24 02:01:00 UTC 2026`.
     pub fn plain(&self, millis: i64) -> String {
         let (at, later) = self.at(millis);
-        let weekday = ["Sun", "Mon", "Tue", "Wed", "Thu", "Fri", "Sat"][at.weekday().to_sunday_zero_offset() as usize];
-        let (hour, minute, second) = (at.hour(), at.minute(), at.second());
-        let (day, year) = (at.day(), i64::from(at.year()) + later);
-        format!("{weekday} {} {day:02} {hour:02}:{minute:02}:{second:02} {} {year}", month(&at), self.zone(&at))
+        format!("{} {} {}", at.strftime("%a %b %d %H:%M:%S"), self.zone(&at), i64::from(at.year()) + later)
     }
-}
-
-fn month(at: &Zoned) -> &'static str {
-    ["Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec"][at.month() as usize - 1]
-}
-
-fn clock(at: &Zoned) -> String {
-    let hour = if at.hour() % 12 == 0 { 12 } else { at.hour() % 12 };
-    format!("{hour}:{:02}:{:02} {}", at.minute(), at.second(), if at.hour() < 12 { "AM" } else { "PM" })
 }
 
 #[cfg(test)]

@@ -2,6 +2,7 @@
 
 use super::Source::{Counter, FloatCounter, FloatGauge, FloatGaugeSet, Gauge, GaugeSet, Histogram, HistogramSet};
 use super::{Format, Metric, Scope, Scrape, Source};
+use crate::admin::text::mode_name;
 use crate::observability::metrics::groups::STAGES;
 use crate::observability::metrics::histogram::HistogramView;
 use crate::observability::process::ProcessUsage;
@@ -164,15 +165,8 @@ fn usage<'a>(scrape: &'a Scrape) -> &'a ProcessUsage {
 }
 
 fn roles(scrape: &Scrape, emit: &mut dyn FnMut(&str, i64)) {
-    for (role, name) in [
-        (Mode::Standalone, "standalone"),
-        (Mode::Leader, "leader"),
-        (Mode::Follower, "follower"),
-        (Mode::Observer, "observer"),
-        (Mode::ReadOnly, "read-only"),
-        (Mode::Looking, "looking"),
-    ] {
-        emit(name, (role == scrape.role()).into());
+    for role in [Mode::Standalone, Mode::Leader, Mode::Follower, Mode::Observer, Mode::ReadOnly, Mode::Looking] {
+        emit(mode_name(role), (role == scrape.role()).into());
     }
 }
 
