@@ -23,46 +23,25 @@ pub use crate::{
     util::{clock, lock, log_text, panics, rate_log, rotating_file},
 };
 
-#[doc(hidden)]
-#[deprecated(note = "use core::replica")]
-pub mod driven {
-    pub use super::core_loop_adapters::StateMachine as Driven;
+/// Declares the module `$old`, which re-exports `$path`.
+macro_rules! moved_module {
+    ($old:ident, $note:literal, $($path:tt)+) => {
+        #[doc(hidden)]
+        #[deprecated(note = $note)]
+        pub mod $old {
+            pub use $($path)+;
+        }
+    };
 }
-#[doc(hidden)]
-#[deprecated(note = "use shared::read_barrier")]
-pub mod rounds {
-    pub use crate::shared::read_barrier::ReadBarrier as Rounds;
-}
-#[doc(hidden)]
-#[deprecated(note = "use shared::combiner")]
-pub mod duty {
-    pub use crate::shared::combiner::{Combiner as Duty, *};
-}
-#[doc(hidden)]
-#[deprecated(note = "use shared::state")]
-pub mod handover {
-    pub use crate::shared::state::{SharedState as Handover, *};
-}
-#[doc(hidden)]
-#[deprecated(note = "use shared::history")]
-pub mod history {
-    pub use crate::shared::history::{StorageContext as ServerSide, *};
-}
-#[doc(hidden)]
-#[deprecated(note = "use shared::options")]
-pub mod options {
-    pub use crate::shared::options::{ClientPortOptions as EdgeOptions, *};
-}
-#[doc(hidden)]
-#[deprecated(note = "use util::random")]
-pub mod seed {
-    pub use crate::util::random::{Rng as Dice, *};
-}
-#[doc(hidden)]
-#[deprecated(note = "use shared::server_state")]
-pub mod serving {
-    pub use crate::shared::server_state::{ServerState as Serving, *};
-}
+
+moved_module!(driven, "use core::replica", super::core_loop_adapters::StateMachine as Driven);
+moved_module!(rounds, "use shared::read_barrier", crate::shared::read_barrier::ReadBarrier as Rounds);
+moved_module!(duty, "use shared::combiner", crate::shared::combiner::{Combiner as Duty, *});
+moved_module!(handover, "use shared::state", crate::shared::state::{SharedState as Handover, *});
+moved_module!(history, "use shared::history", crate::shared::history::{StorageContext as ServerSide, *});
+moved_module!(options, "use shared::options", crate::shared::options::{ClientPortOptions as EdgeOptions, *});
+moved_module!(seed, "use util::random", crate::util::random::{Rng as Dice, *});
+moved_module!(serving, "use shared::server_state", crate::shared::server_state::{ServerState as Serving, *});
 
 impl<S> SharedState<S> {
     #[doc(hidden)]
