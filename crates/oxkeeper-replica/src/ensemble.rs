@@ -310,7 +310,7 @@ impl Ensemble {
             }
             Packet::Sync { .. } if from_leader => match clients.take_forwarded_sync() {
                 Some(request) => service.flight.push_answered_sync(request),
-                None => self.reject(cx, service, link, "SYNC without a sync under way".into()),
+                None => self.reject(cx, service, link, "SYNC without a sync in flight".into()),
             },
             Packet::Request { request, auth } if self.consensus.serves_learner(link) => {
                 self.on_learner_request(cx, service, link, request, &auth);

@@ -2,7 +2,8 @@
 
 use super::Mutant;
 
-const LOCAL: &str = "replica/src/clients/mod.rs";
+const LOCAL: &str = "replica/src/clients/requests.rs";
+const CLIENTS: &str = "replica/src/clients/mod.rs";
 
 pub const MUTANTS: &[Mutant] = &[
     Mutant {
@@ -27,7 +28,7 @@ pub const MUTANTS: &[Mutant] = &[
         name: "local-session-not-expired",
         what: "an expired local session keeps its connection",
         like: "",
-        edits: &[(LOCAL, "self.sessions.end(*session, CloseReason::SessionExpired, cx.out)", "()")],
+        edits: &[(CLIENTS, "self.sessions.end(*session, CloseReason::SessionExpired, cx.out)", "()")],
     },
     Mutant {
         name: "local-session-not-touched",

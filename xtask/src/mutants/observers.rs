@@ -19,7 +19,7 @@ pub const MUTANTS: &[Mutant] = &[
         name: "master-drops-touches",
         what: "an observer master does not report the active sessions of its observers",
         like: "",
-        edits: &[("replica/src/clients/mod.rs", "self.touched.extend(«touched.iter()».map", "touched[..0].iter()")],
+        edits: &[("replica/src/clients/relay.rs", "self.touched.extend(«touched.iter()».map", "touched[..0].iter()")],
     },
     Mutant {
         name: "master-misroutes-sync",

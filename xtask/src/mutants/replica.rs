@@ -76,7 +76,7 @@ pub const MUTANTS: &[Mutant] = &[
         name: "old-connection-read-on",
         what: "a learner keeps reading a client's old connection while it revalidates the new one",
         like: "seed 439",
-        edits: &[("replica/src/clients/mod.rs", "self.sessions.supersede(session, handshake.conn, cx.out);", "")],
+        edits: &[("replica/src/clients/handshake.rs", "self.sessions.supersede(session, handshake.conn, cx.out);", "")],
     },
     Mutant {
         name: "ended-speaker-forgotten",

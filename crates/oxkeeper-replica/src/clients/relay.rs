@@ -3,10 +3,12 @@
 //! The leader sees all of them as one learner, so it cannot tell when a session moves between them. The master tracks that itself.
 //! Otherwise a delayed write from a client's old connection could be applied after newer ones.
 
+use super::{Clients, Role};
+use crate::output::Outputs;
 use bytes::Bytes;
 use oxkeeper_proto::quorum::{Packet, Revalidate};
 use oxkeeper_proto::txn::{Txn, TxnEntry};
-use oxkeeper_types::{ErrorCode, OpCode, SessionId, Xid};
+use oxkeeper_types::{ErrorCode, Millis, OpCode, SessionId, Xid};
 use oxkeeper_zab::LinkId;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -104,6 +106,48 @@ impl Relay {
             }
             _ => None,
         }
+    }
+}
+
+impl Clients {
+    /// Sees each transaction that the leader proposes. Returns an observer that must not receive it.
+    pub fn relay_proposal(&mut self, entry: &TxnEntry) -> Option<LinkId> {
+        self.relay.on_proposal(entry);
+        self.relay.take_misinformed()
+    }
+
+    /// Passes an observer's request on to the leader. Returns false if the packet is for this server.
+    pub fn relay_request(&mut self, observer: LinkId, leader: LinkId, packet: &Packet, out: &mut Outputs) -> bool {
+        match packet {
+            // The leader would attribute a control message to this server.
+            Packet::Request { request, .. } if OpCode::from_number(request.op).is_none() => return false,
+            Packet::Revalidate(Revalidate::Ask { session, .. }) if self.sessions.global().get(*session).is_some() => {
+                self.relay.adopt(*session);
+            }
+            Packet::Request { .. } | Packet::Revalidate(Revalidate::Ask { .. }) => {}
+            Packet::Ping { touched: Some(touched), .. } if self.role == Role::Learner => {
+                self.touched.extend(touched.iter().map(|touch| (touch.session, Millis(touch.timeout_ms.into()))));
+                return false;
+            }
+            _ => return false,
+        }
+        let mut packet = packet.clone();
+        self.relay.record(Sender::Observer(observer), &mut packet);
+        out.send_packet(leader, packet);
+        true
+    }
+
+    /// Returns the observer whose request this packet of the leader responds to.
+    pub fn relay_response(&mut self, packet: &Packet, out: &mut Outputs) -> Option<LinkId> {
+        let sender = self.relay.on_response(packet);
+        // The old connection could otherwise outlive the relay's record through a leader transfer.
+        if let Packet::Revalidate(Revalidate::Answer { session, .. }) = packet
+            && self.relay.is_owned_by_observer(*session)
+        {
+            self.sessions.close_moved(&[*session], out);
+        }
+        let Some(Sender::Observer(link)) = sender else { return None };
+        Some(link)
     }
 }
 

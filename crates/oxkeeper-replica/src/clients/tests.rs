@@ -2,9 +2,13 @@
 
 use super::*;
 use crate::output::{Effects, PeerOutput};
+use crate::pipeline::flight::Proposed;
 use crate::pipeline::prep::Prepared;
+use oxkeeper_proto::client::ConnectRequest;
+use oxkeeper_proto::quorum::Packet;
+use oxkeeper_proto::txn::TxnHeader;
 use oxkeeper_tree::TreeOptions;
-use oxkeeper_types::{Epoch, ServerId};
+use oxkeeper_types::{Epoch, ServerId, Xid, Zxid};
 
 const SESSION: SessionId = SessionId(7);
 const UPSTREAM: Option<Upstream> = Some(Upstream { link: LinkId(1), is_shared: false });

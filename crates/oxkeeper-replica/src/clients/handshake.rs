@@ -1,0 +1,116 @@
+//! Opens and resumes sessions.
+
+use super::forwarded::Handshake;
+use super::{Clients, OwnWrite, Upstream, is_replicated};
+use crate::options::Options;
+use crate::output::{CloseReason, Control, Mode, Outputs};
+use crate::pipeline::flight::Origin;
+use crate::session::connect::{self, Verdict, timeout_ms};
+use crate::step::Step;
+use oxkeeper_proto::client::{ConnectRequest, ConnectResponse};
+use oxkeeper_proto::jute::Writer;
+use oxkeeper_proto::quorum::{Packet, Revalidate};
+use oxkeeper_types::{ConnId, SessionId, Zxid};
+
+impl Clients {
+    /// Returns the createSession that the primary must propose, if any. This server has everything through `last`.
+    pub fn on_connect(
+        &mut self,
+        cx: &mut Step,
+        options: &Options,
+        (conn, request): (ConnId, &ConnectRequest),
+        last: Zxid,
+        upstream: Option<Upstream>,
+    ) -> Option<OwnWrite> {
+        let read_only = request.read_only;
+        let reason = match self.mode {
+            Mode::Looking => CloseReason::NotServing,
+            Mode::Leader if !options.leader_serves => CloseReason::NotServing,
+            Mode::ReadOnly if read_only != Some(true) => CloseReason::ReadOnlyServer,
+            _ => match connect::decide(&self.passwords, options, request, last) {
+                Verdict::New { timeout } => return self.create(cx, Handshake { conn, timeout, read_only }, upstream),
+                Verdict::Resume { session, timeout } => {
+                    self.resume(cx, session, Handshake { conn, timeout, read_only }, upstream);
+                    return None;
+                }
+                Verdict::Refuse => {
+                    self.refuse(conn, read_only, cx.out);
+                    return None;
+                }
+                Verdict::ClientAhead { client, server } => CloseReason::ClientAhead { client, server },
+            },
+        };
+        cx.out.close(conn, reason);
+        None
+    }
+
+    fn create(&mut self, cx: &mut Step, handshake: Handshake, upstream: Option<Upstream>) -> Option<OwnWrite> {
+        let (Handshake { conn, timeout, read_only }, session) = (handshake, self.ids.take());
+        self.counters.sessions_created += 1;
+        if self.mode == Mode::ReadOnly {
+            // No other server learns of this session, and it ends with its connection.
+            self.attach(cx, session, handshake);
+        } else if self.sessions.has_local() {
+            self.sessions.open_local(conn, session, timeout, cx.now.monotonic);
+            self.establish(session, handshake, cx.out);
+        } else {
+            self.sessions.reserve(conn, session);
+            let origin = Origin::Handshake { conn, session, timeout, read_only };
+            let write = OwnWrite::create_session(session, timeout);
+            let Some(upstream) = self.forwards_to(upstream) else { return Some(OwnWrite { origin, ..write }) };
+            self.forwarded.push_write(session, origin);
+            self.forward_own(upstream, write, cx.out);
+        }
+        None
+    }
+
+    fn resume(&mut self, cx: &mut Step, session: SessionId, handshake: Handshake, upstream: Option<Upstream>) {
+        if let Some(upstream) = self.forwards_to(upstream).filter(|_| !self.sessions.is_local(session)) {
+            // Unread requests of the old connection must not follow the revalidation. They could be applied after
+            // newer ones that the client has sent through another server.
+            self.sessions.supersede(session, handshake.conn, cx.out);
+            self.forwarded.push_revalidation(session, handshake);
+            let request = Revalidate::Ask { session, timeout_ms: timeout_ms(handshake.timeout) };
+            self.send_to_leader(upstream, Packet::Revalidate(request), cx.out);
+        } else if self.mode == Mode::ReadOnly && is_replicated(cx.tree, session) {
+            // Only a leader knows whether it is alive (ZooKeeper's `ReadOnlyZooKeeperServer.validateSession`).
+            cx.out.close(handshake.conn, CloseReason::SessionOfEnsemble);
+        } else if self.mode != Mode::ReadOnly && self.sessions.is_open(session) {
+            self.attach(cx, session, handshake);
+        } else {
+            self.refuse(handshake.conn, handshake.read_only, cx.out);
+        }
+    }
+
+    pub fn on_revalidated(&mut self, cx: &mut Step, session: SessionId, is_valid: bool) {
+        match self.forwarded.pop_revalidation(session) {
+            Some(handshake) if is_valid => self.attach(cx, session, handshake),
+            Some(Handshake { conn, read_only, .. }) => self.refuse(conn, read_only, cx.out),
+            None => {}
+        }
+    }
+
+    fn attach(&mut self, cx: &mut Step, session: SessionId, handshake: Handshake) {
+        self.counters.sessions_resumed += 1;
+        self.sessions.attach(handshake.conn, session, handshake.timeout, cx.now.monotonic, cx.out);
+        self.establish(session, handshake, cx.out);
+    }
+
+    pub(super) fn establish(
+        &self,
+        session: SessionId,
+        Handshake { conn, timeout, read_only }: Handshake,
+        out: &mut Outputs,
+    ) {
+        let mut response = connect::accepted(session, timeout, read_only, self.mode == Mode::ReadOnly);
+        response.password = self.passwords.issue(session);
+        out.send(conn, true, |b| response.write(&mut Writer::new(b)));
+        out.controls.push(Control::Established { conn, session, timeout });
+    }
+
+    fn refuse(&mut self, conn: ConnId, read_only: Option<bool>, out: &mut Outputs) {
+        self.counters.handshakes_refused += 1;
+        out.send(conn, true, |b| ConnectResponse::refused(read_only).write(&mut Writer::new(b)));
+        out.close(conn, CloseReason::ConnectRefused);
+    }
+}

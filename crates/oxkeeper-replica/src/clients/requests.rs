@@ -1,0 +1,246 @@
+//! Accepts or forwards writes and syncs, and responds to them.
+
+use super::forwarded::Handshake;
+use super::relay::Sender;
+use super::{Accepted, Clients, OwnWrite, Role, Upstream, is_replicated, local};
+use crate::audit::Asked;
+use crate::input::{Now, Submitted};
+use crate::output::{CloseReason, Mode, Outputs};
+use crate::pipeline::flight::{ClientSync, Origin, Proposed};
+use crate::pipeline::reply::{send_reply, send_status};
+use crate::session::Speaker;
+use crate::space::DISK_FULL;
+use crate::step::Step;
+use bytes::Bytes;
+use oxkeeper_proto::client::SetDataRequest;
+use oxkeeper_proto::jute::Writer;
+use oxkeeper_proto::quorum::{self, Packet};
+use oxkeeper_proto::txn::{Txn, TxnHeader};
+use oxkeeper_tree::Applied;
+use oxkeeper_types::{ErrorCode, OpCode, SessionId, Xid};
+use std::sync::Arc;
+
+impl Clients {
+    pub fn is_local(&self, session: SessionId) -> bool {
+        self.sessions.is_local(session)
+    }
+
+    /// Takes a request of a local session. Returns it if it continues to [`Clients::on_request`], together with the
+    /// upgrade that the primary must propose first.
+    pub fn on_local_request(
+        &mut self,
+        cx: &mut Step,
+        request: Submitted,
+        upstream: Option<Upstream>,
+    ) -> Option<(Submitted, Option<OwnWrite>)> {
+        let Submitted { conn, session, op, .. } = request;
+        self.sessions.touch(session, cx.now.monotonic);
+        // On failure the connection was superseded and closed, or will close after the response to its closeSession.
+        self.sessions.check(session, conn).ok()?;
+        let is_write = !matches!(op, OpCode::Sync | OpCode::CloseSession);
+        let is_ephemeral = local::creates_ephemeral(op, &request.body);
+        let needs_upgrade = match (is_write, is_ephemeral && self.upgrades_local) {
+            (true, false) => self.leader_accepts_local_writes(upstream, cx.out).map(|accepts| !accepts),
+            (_, upgrades) => Some(upgrades),
+        };
+        let Some(needs_upgrade) = needs_upgrade.filter(|_| !self.local.has_waiting()) else {
+            self.local.wait_for_probe(request);
+            return None;
+        };
+        if op == OpCode::CloseSession {
+            self.sessions.set_local_closing(session);
+            let request = self.local.on_close(request)?;
+            self.close_local(cx, &request);
+            return None;
+        }
+        if !needs_upgrade {
+            self.local.on_submitted(&request, is_ephemeral);
+            return Some((request, None));
+        }
+        let upgrade = OwnWrite::create_session(session, self.sessions.upgrade(session, cx.now.monotonic));
+        let Some(upstream) = upstream else { return Some((request, Some(upgrade))) };
+        self.forward_own(upstream, upgrade, cx.out);
+        Some((request, None))
+    }
+
+    /// `None` while the probe is in flight.
+    fn leader_accepts_local_writes(&mut self, upstream: Option<Upstream>, out: &mut Outputs) -> Option<bool> {
+        let Some(upstream) = upstream else { return Some(true) };
+        if let Some(probe) = self.local.probe(upstream.link) {
+            return probe.accepted;
+        }
+        let (session, mut body) = (self.ids.take(), Vec::new());
+        SetDataRequest { path: "".into(), data: None, version: -1 }.write(&mut Writer::new(&mut body));
+        self.forward_own(upstream, OwnWrite::new(session, OpCode::SetData, body.into()), out);
+        self.local.start_probe(upstream.link, session);
+        None
+    }
+
+    fn close_local(&mut self, cx: &mut Step, request: &Submitted) {
+        send_status(request, cx.tree.last_processed(), ErrorCode::Ok, cx.out);
+        self.sessions.end(request.session, CloseReason::SessionClosed, cx.out);
+    }
+
+    /// Completes the closes of local sessions that waited for the responses in `deliveries[first..]`. Returns the requests
+    /// that waited for the probe, which the owner submits again.
+    pub fn resume_local_requests(&mut self, cx: &mut Step, first: usize) -> Vec<Submitted> {
+        if !self.sessions.has_local() {
+            return Vec::new();
+        }
+        for request in self.local.on_delivered(&cx.out.deliveries[first..]) {
+            self.close_local(cx, &request);
+        }
+        self.local.take_ready()
+    }
+
+    /// Forwards or refuses a write or sync. On the primary, returns it instead.
+    #[inline]
+    pub fn on_request(
+        &mut self,
+        cx: &mut Step,
+        request: Submitted,
+        lacks_space: bool,
+        upstream: Option<Upstream>,
+    ) -> Option<Accepted> {
+        match (self.forwards_to(upstream), self.mode) {
+            (Some(upstream), _) => self.forward(cx, request, lacks_space, upstream),
+            (None, Mode::ReadOnly) => self.refuse_write(cx, &request),
+            // The connection is being closed.
+            (None, Mode::Looking) => {}
+            (None, _) => return self.accept(cx, request, lacks_space),
+        }
+        None
+    }
+
+    #[inline]
+    fn accept(&mut self, cx: &mut Step, request: Submitted, lacks_space: bool) -> Option<Accepted> {
+        self.sessions.touch_global(request.session, cx.now.monotonic);
+        let session_check = self.sessions.check(request.session, request.conn);
+        let refused = match (request.op, session_check) {
+            (OpCode::Sync, Err(ErrorCode::SessionMoved)) => {
+                cx.out.close(request.conn, CloseReason::SessionMoved);
+                return None;
+            }
+            (OpCode::Sync, _) => session_check.err(),
+            // Like a sync, the refusal keeps its place among the responses and takes no space in the log.
+            (_, Ok(())) if lacks_space => Some(DISK_FULL),
+            _ => return Some(Accepted::Write { origin: self.origin_of(&request), request, session_check }),
+        };
+        Some(Accepted::Sync(ClientSync { request, refused }))
+    }
+
+    fn origin_of(&self, request: &Submitted) -> Origin {
+        let asked = if self.is_audited { Asked::of(request) } else { None };
+        Origin::Client { conn: request.conn, xid: request.xid, asked }
+    }
+
+    /// A read-only server accepts only the closeSession of a session that it opened itself.
+    fn refuse_write(&mut self, cx: &mut Step, request: &Submitted) {
+        let is_close = request.op == OpCode::CloseSession && !is_replicated(cx.tree, request.session);
+        let code = if is_close { ErrorCode::Ok } else { ErrorCode::NotReadOnly };
+        send_status(request, cx.tree.last_processed(), code, cx.out);
+        if is_close {
+            self.sessions.end_read_only(request.session, request.conn, cx.out);
+        }
+    }
+
+    // Forwarding
+
+    /// The link to the leader, if this server serves as a learner.
+    pub(super) fn forwards_to(&self, upstream: Option<Upstream>) -> Option<Upstream> {
+        matches!(self.mode, Mode::Follower | Mode::Observer).then(|| upstream.expect("a serving learner has a leader"))
+    }
+
+    fn forward(&mut self, cx: &mut Step, request: Submitted, lacks_space: bool, upstream: Upstream) {
+        let Submitted { conn, session, xid, op, .. } = request;
+        self.touch(session, cx.now);
+        if self.sessions.check(session, conn).is_err() {
+            return cx.out.close(conn, CloseReason::SessionMoved);
+        }
+        // A write that the leader would refuse travels as a sync, which keeps its place and takes no space in the log.
+        let (op, body) = match lacks_space {
+            true => (OpCode::Sync, Bytes::from_static(b"\0\0\0\x01/")),
+            false => (op, request.body.clone()),
+        };
+        let auth = request.auth.clone();
+        if op == OpCode::Sync {
+            self.forwarded.push_sync(request);
+        } else {
+            self.forwarded.push_write(session, self.origin_of(&request));
+        }
+        let request = quorum::Forwarded { session, xid, op: op.number(), body };
+        self.send_to_leader(upstream, Packet::Request { request, auth }, cx.out);
+    }
+
+    pub(super) fn forward_own(
+        &mut self,
+        upstream: Upstream,
+        OwnWrite { session, op, body, .. }: OwnWrite,
+        out: &mut Outputs,
+    ) {
+        let request = quorum::Forwarded { session, xid: Xid(0), op: op.number(), body };
+        self.send_to_leader(upstream, Packet::Request { request, auth: Arc::new([]) }, out);
+    }
+
+    pub(super) fn send_to_leader(&mut self, upstream: Upstream, mut packet: Packet, out: &mut Outputs) {
+        if upstream.is_shared
+            && let Some(moved) = self.relay.record(Sender::OwnClient, &mut packet)
+            && let Some(conn) = self.sessions.global().get(moved).and_then(|live| live.conn())
+        {
+            out.close(conn, CloseReason::SessionMoved);
+        }
+        out.send_packet(upstream.link, packet);
+    }
+
+    /// The request that the leader's SYNC responds to.
+    pub fn take_forwarded_sync(&mut self) -> Option<Submitted> {
+        self.forwarded.pop_sync()
+    }
+
+    // Responses
+
+    /// Observes a transaction's result, whether or not clients may see it.
+    #[inline]
+    pub fn on_applied(&mut self, header: &TxnHeader, applied: &mut Applied, now: Now) {
+        if self.sessions.has_local() {
+            if applied.op == OpCode::CloseSession {
+                self.sessions.record_closed(header.session, now.monotonic);
+            }
+            self.local.on_applied(header, applied);
+        }
+    }
+
+    /// Responds to the request or handshake that became this transaction, and ends a session that it closes.
+    #[inline]
+    pub fn respond(&mut self, now: Now, Proposed { prepared, origin }: Proposed, applied: Applied, out: &mut Outputs) {
+        let (origin, refused) = if self.role == Role::Learner {
+            let is_refused = applied.is_refused() || applied.op == OpCode::Error;
+            (self.forwarded.claim(&prepared.entry), is_refused.then_some(applied.error))
+        } else {
+            (origin, prepared.refused)
+        };
+        let (session, mut reason) = (prepared.entry.header.session, CloseReason::SessionExpired);
+        match origin {
+            Origin::Elsewhere | Origin::Learner(_) => {}
+            Origin::Handshake { conn, session, timeout, read_only } => {
+                let is_connected = self.sessions.session_of(conn) == Some(session);
+                if is_connected || self.is_primary() {
+                    self.sessions.assign(session, timeout, is_connected.then_some(Speaker::Conn(conn)), now.monotonic);
+                }
+                if is_connected {
+                    self.establish(session, Handshake { conn, timeout, read_only }, out);
+                }
+            }
+            Origin::Client { conn, xid, asked } => {
+                reason = CloseReason::SessionClosed;
+                send_reply(conn, xid, &prepared.entry, &applied, refused, out);
+                if let Some(asked) = asked {
+                    asked.answered(session, applied, refused, &mut out.audited);
+                }
+            }
+        }
+        if let Txn::CloseSession { .. } = prepared.entry.txn {
+            self.sessions.end(session, reason, out);
+        }
+    }
+}
