@@ -280,7 +280,7 @@ mod tests {
     fn drop_aborts_a_query_and_joins_the_threads() {
         let generated = rcgen::generate_simple_self_signed(["localhost".to_owned()]).unwrap();
         let (_, certificate) = X509Certificate::from_der(generated.cert.der()).unwrap();
-        let algorithms = rustls::crypto::ring::default_provider().signature_verification_algorithms;
+        let algorithms = crate::provider::default_provider().signature_verification_algorithms;
         let query = Query::new(&certificate, &certificate, &algorithms).unwrap();
 
         let silent = TcpListener::bind("127.0.0.1:0").unwrap();
