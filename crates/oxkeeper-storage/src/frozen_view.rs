@@ -55,6 +55,7 @@ fn pin_padding(file: &dyn DiskFile) -> io::Result<()> {
 mod tests {
     use super::*;
     use crate::fault_disk::FaultDisk;
+    use std::path::Path;
 
     #[test]
     fn later_records_logs_and_sync_markers_stay_hidden() {
