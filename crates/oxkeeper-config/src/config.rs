@@ -45,6 +45,8 @@ pub struct ServerConfig {
     pub slow_request_threshold: Duration,
     /// `oraclePath`, in an ensemble.
     pub oracle_path: Option<PathBuf>,
+    /// `keepConnectionsOnLeaderLoss`
+    pub keep_connections: bool,
     pub session_secret: Option<SessionSecret>,
     /// `ssl.crl.location`
     pub client_crl_file: Option<PathBuf>,
@@ -98,6 +100,7 @@ impl ServerConfig {
             tracked_messages: tracked_messages(r)?,
             slow_request_threshold: Duration::from_millis(checked(r.int("slowRequestThresholdMs")?)),
             oracle_path: oracle_path(r, base.ensemble.as_ref())?,
+            keep_connections: r.flag("keepConnectionsOnLeaderLoss")?,
             session_secret: SessionSecret::read(r)?,
             client_crl_file: r.path("ssl.crl.location"),
             quorum_crl_file: r.path("ssl.quorum.crl.location"),

@@ -2,8 +2,10 @@
 //!
 //! While the outputs of one Zab step are dispatched, Zab itself may already be several role changes ahead.
 
+use crate::clients::Upstream;
 use oxkeeper_types::Millis;
 use oxkeeper_zab::{LinkId, RoleChange, Zab};
+use std::collections::BTreeMap;
 
 #[derive(Debug)]
 pub(crate) struct Consensus {
@@ -11,11 +13,13 @@ pub(crate) struct Consensus {
     role: RoleChange,
     /// Monotonic time of the last role change.
     role_since: Millis,
+    /// The protocol version in each peer's handshake, which carries its capability flags.
+    versions: BTreeMap<LinkId, i32>,
 }
 
 impl Consensus {
     pub fn new(zab: Zab, now: Millis) -> Consensus {
-        Consensus { zab, role: RoleChange::Looking, role_since: now }
+        Consensus { zab, role: RoleChange::Looking, role_since: now, versions: BTreeMap::new() }
     }
 
     pub fn zab(&self) -> &Zab {
@@ -49,6 +53,21 @@ impl Consensus {
             RoleChange::Leading { .. } => true,
             RoleChange::Following { serving, .. } | RoleChange::Observing { serving, .. } => serving,
         }
+    }
+
+    #[inline]
+    pub fn upstream(&self) -> Option<Upstream> {
+        self.zab.leader_link().map(|link| Upstream { link, is_shared: self.zab.is_observer_master() })
+    }
+
+    pub fn on_handshake(&mut self, link: LinkId, protocol_version: i32) {
+        self.versions.retain(|link, _| self.zab.has_link(*link) || self.zab.has_observer_link(*link));
+        self.versions.insert(link, protocol_version);
+    }
+
+    /// Whether the peer on `link` has set any of these capability flags.
+    pub fn supports(&self, link: LinkId, flags: i32) -> bool {
+        self.versions.get(&link).is_some_and(|version| version & flags != 0)
     }
 
     /// Whether this server leads and `link` is one of its synchronised learners.

@@ -9,6 +9,8 @@
 
 use crate::clients::{MOVED, Upstream};
 use crate::consensus::Consensus;
+use crate::extension::{self, Message, is_transfer_packet};
+use crate::failover::{DisconnectReason, Failover, MOVE_XID};
 use crate::input::{self, Now, Submitted};
 use crate::output::{Effects, Mode, Outputs, PeerOutput};
 use crate::pipeline::flight::{ClientSync, Flight, Origin, Proposed};
@@ -17,7 +19,8 @@ use crate::service::Service;
 use crate::session::Speaker;
 use crate::space::{self, DISK_FULL};
 use crate::step::Step;
-use crate::transfer::{self, Action, Transfer, TransferGoal, TransferResult};
+use crate::transfer::{Action, Transfer, TransferGoal, TransferResult};
+use crate::watch::WatchTable;
 use oxkeeper_proto::quorum::{Forwarded, Packet, Revalidate};
 use oxkeeper_proto::txn::{Txn, TxnEntry, TxnHeader};
 use oxkeeper_tree::{ImageId, Tree};
@@ -33,6 +36,7 @@ const READ_ONLY_GRACE: Millis = Millis(2000);
 pub(crate) struct Ensemble {
     consensus: Consensus,
     transfer: Transfer,
+    failover: Failover,
     /// The leader's proposals, decoded on arrival, until Zab has logged them.
     proposals: VecDeque<TxnEntry>,
     /// A tree that replaces ours under the next write lock.
@@ -48,9 +52,16 @@ pub(crate) struct Ensemble {
 }
 
 impl Ensemble {
-    pub fn new(options: ZabOptions, features: Features, durable: Durable, now: Millis) -> Ensemble {
+    pub fn new(
+        options: ZabOptions,
+        features: Features,
+        durable: Durable,
+        keep_connections: bool,
+        now: Millis,
+    ) -> Ensemble {
         Ensemble {
             transfer: Transfer::new(&options),
+            failover: Failover::new(keep_connections),
             consensus: Consensus::new(Zab::with_features(options, features, durable, now), now),
             proposals: VecDeque::new(),
             replacement: None,
@@ -76,13 +87,13 @@ impl Ensemble {
 
     #[inline]
     pub fn upstream(&self) -> Option<Upstream> {
-        self.zab().leader_link().map(|link| Upstream { link, is_shared: self.zab().is_observer_master() })
+        self.consensus.upstream()
     }
 
     // Time
 
     pub fn next_deadline(&self, service: &Service) -> Millis {
-        [self.read_only_at(service), self.transfer.next_deadline()]
+        [self.read_only_at(service), self.transfer.next_deadline(), self.failover.next_deadline()]
             .into_iter()
             .flatten()
             .fold(self.zab().next_deadline(), Millis::min)
@@ -90,12 +101,16 @@ impl Ensemble {
 
     /// When read-only mode starts, unless a leader is found first. A degraded server has no consistent tree to offer.
     fn read_only_at(&self, Service { options, clients, .. }: &Service) -> Option<Millis> {
-        let is_possible = options.read_only_enabled && clients.mode() == Mode::Looking && !self.zab().is_degraded();
+        let is_idle = clients.mode() == Mode::Looking && !clients.is_suspended();
+        let is_possible = options.read_only_enabled && is_idle && !self.zab().is_degraded();
         self.consensus.looking_since().filter(|_| is_possible).map(|since| since + READ_ONLY_GRACE.max(options.tick))
     }
 
     pub fn on_tick(&mut self, cx: &mut Step, service: &mut Service) {
         self.drive(cx, service, Input::Tick);
+        if let Err(reason) = self.failover.check(cx.now.monotonic, &service.clients) {
+            self.disconnect(cx, service, reason);
+        }
         if self.read_only_at(service).is_some_and(|at| cx.now.monotonic >= at) {
             service.clients.serve(Mode::ReadOnly, cx.out);
         }
@@ -116,7 +131,7 @@ impl Ensemble {
         self.outputs.ordered = ordered;
         if std::mem::take(&mut self.outputs.repair_started) {
             cx.signals.repair_started = true;
-            self.transfer.abort(cx, &mut service.clients);
+            self.disconnect(cx, service, DisconnectReason::Snapshot);
         }
     }
 
@@ -129,6 +144,9 @@ impl Ensemble {
             Output::Send { link, mut packet } => {
                 self.advertise_capabilities(&mut packet);
                 send_syncs_before(&packet, flight, out);
+                if let Packet::NewLeader { .. } = packet {
+                    self.failover.announce(&self.consensus, link, out);
+                }
                 out.send_packet(link, packet);
             }
             Output::CloseLink { link, why } => {
@@ -161,12 +179,14 @@ impl Ensemble {
     }
 
     /// Sets the capability flags in an outgoing handshake packet. An observer master relays neither leader transfers nor
-    /// disk space reports, so it sets none for its observers.
+    /// disk space reports.
     fn advertise_capabilities(&self, packet: &mut Packet) {
-        const FLAGS: i32 = transfer::CAPABILITY | space::CAPABILITY;
+        const FLAGS: i32 = extension::TRANSFER | extension::FAILOVER | space::CAPABILITY;
         match packet {
             Packet::FollowerInfo { info, .. } | Packet::ObserverInfo { info, .. } => info.protocol_version |= FLAGS,
-            Packet::LeaderInfo { protocol_version, .. } if !self.consensus.is_learner() => *protocol_version |= FLAGS,
+            Packet::LeaderInfo { protocol_version, .. } => {
+                *protocol_version |= if self.consensus.is_learner() { extension::FAILOVER } else { FLAGS };
+            }
             _ => {}
         }
     }
@@ -180,7 +200,10 @@ impl Ensemble {
     fn enter(&mut self, cx: &mut Step, service: &mut Service, role: RoleChange) {
         self.consensus.set_role(role, cx.now.monotonic);
         cx.out.peers.push(PeerOutput::Role { role, epoch_began: self.zab().epoch_began() });
-        self.transfer.on_role(cx, &self.consensus, service);
+        if let Err(reason) = self.failover.on_role(cx, &self.consensus, service, role) {
+            self.disconnect(cx, service, reason);
+        }
+        self.transfer.on_role(cx, &self.consensus, &mut service.clients);
         service.clients.on_role(cx, role);
         self.is_config_due |= self.is_synced();
         if role == RoleChange::Looking {
@@ -213,10 +236,28 @@ impl Ensemble {
 
     /// Proposes an error transaction in place of a learner's request.
     fn propose_refusal(&mut self, cx: &mut Step, service: &mut Service, session: SessionId, xid: Xid, code: ErrorCode) {
-        let Some(zxid) = self.next_zxid(cx, service) else { return };
+        self.propose_error(cx, service, Origin::Elsewhere, (session, xid), code);
+    }
+
+    /// Logs that the session has a new connection, so that every later leader's history shows which ones are stale.
+    /// Returns false if the epoch has no zxid left.
+    pub fn record_move(&mut self, cx: &mut Step, service: &mut Service, session: SessionId, origin: Origin) -> bool {
+        self.propose_error(cx, service, origin, (session, MOVE_XID), ErrorCode::SessionMoved)
+    }
+
+    fn propose_error(
+        &mut self,
+        cx: &mut Step,
+        service: &mut Service,
+        origin: Origin,
+        (session, xid): (SessionId, Xid),
+        code: ErrorCode,
+    ) -> bool {
+        let Some(zxid) = self.next_zxid(cx, service) else { return false };
         let prepared = Prepared::refusal(TxnHeader { session, cxid: xid.0, zxid, time: cx.now.wall.0 }, code);
-        let txn = service.enqueue(Proposed { prepared, origin: Origin::Elsewhere });
+        let txn = service.enqueue(Proposed { prepared, origin });
         self.broadcast(cx, service, zxid, txn);
+        true
     }
 
     fn broadcast(&mut self, cx: &mut Step, service: &mut Service, zxid: Zxid, txn: TxnBytes) {
@@ -279,6 +320,33 @@ impl Ensemble {
         self.propose(cx, service, Origin::Learner(link), &request);
     }
 
+    /// Responses keep their order, because observer masters match them by it. Without zxids the request is dropped.
+    fn on_revalidate(
+        &mut self,
+        cx: &mut Step,
+        service: &mut Service,
+        link: LinkId,
+        session: SessionId,
+        timeout: Millis,
+    ) {
+        let valid = service.clients.sessions().open(session).is_some();
+        if valid {
+            service.clients.sessions_mut().assign(session, timeout, Some(Speaker::Learner(link)), cx.now.monotonic);
+        }
+        let response = Revalidate::Answer { session, valid };
+        if !self.failover.logs_moves() {
+            return cx.out.send_packet(link, Packet::Revalidate(response));
+        }
+        let is_ordered = match valid {
+            true => self.record_move(cx, service, session, Origin::Elsewhere),
+            false => self.next_zxid(cx, service).is_some(),
+        };
+        if is_ordered {
+            service.flight.push_revalidation(link, response);
+            send_syncs(service.flight.released(), &mut service.flight, cx.out);
+        }
+    }
+
     // Packets
 
     pub fn on_peer(&mut self, cx: &mut Step, service: &mut Service, input: Input) {
@@ -306,8 +374,9 @@ impl Ensemble {
                 self.drive(cx, service, Input::Packet { link, packet });
             }
             Packet::Revalidate(Revalidate::Answer { session, valid }) if from_leader => {
-                clients.on_revalidated(cx, session, valid);
+                clients.on_revalidated(cx, session, valid, service.flight.released());
             }
+            Packet::Sync { .. } if from_leader && self.failover.on_sync() => {}
             Packet::Sync { .. } if from_leader => match clients.take_forwarded_sync() {
                 Some(request) => service.flight.push_answered_sync(request),
                 None => self.reject(cx, service, link, "SYNC without a sync in flight".into()),
@@ -316,12 +385,7 @@ impl Ensemble {
                 self.on_learner_request(cx, service, link, request, &auth);
             }
             Packet::Revalidate(Revalidate::Ask { session, timeout_ms }) if self.consensus.serves_learner(link) => {
-                let valid = clients.sessions().open(session).is_some();
-                if valid {
-                    let (timeout, owner) = (Millis(timeout_ms.into()), Speaker::Learner(link));
-                    clients.sessions_mut().assign(session, timeout, Some(owner), cx.now.monotonic);
-                }
-                cx.out.send_packet(link, Packet::Revalidate(Revalidate::Answer { session, valid }));
+                self.on_revalidate(cx, service, link, session, Millis(timeout_ms.into()));
             }
             Packet::Request { .. } | Packet::Revalidate(_) | Packet::Sync { .. } => {
                 let why = format!("{} from a peer that is in no position to send it", packet.name());
@@ -337,14 +401,18 @@ impl Ensemble {
         let version = match packet {
             Packet::FollowerInfo { info, .. } | Packet::ObserverInfo { info, .. } => info.protocol_version,
             Packet::LeaderInfo { protocol_version, .. } => *protocol_version,
-            // Replacing the tree fires no watches, so connections cannot stay open.
-            Packet::Snap { .. } | Packet::Trunc { .. } if self.zab().leader_link() == Some(link) => {
-                self.transfer.abort(cx, &mut service.clients);
+            // A snapshot fires no watches and does not show which requests it contains.
+            Packet::Snap { .. } if self.zab().leader_link() == Some(link) => {
+                self.disconnect(cx, service, DisconnectReason::Snapshot);
                 return false;
             }
-            Packet::Request { request, .. } if self.transfer.accepts(link, packet) => {
-                if let Some(action) = self.transfer.on_message(cx, &self.consensus, service, link, request) {
-                    self.perform(cx, service, action);
+            Packet::Request { request, .. }
+                if is_transfer_packet(packet)
+                    && self.consensus.supports(link, extension::TRANSFER | extension::FAILOVER) =>
+            {
+                if !Message::decode(request).is_some_and(|message| self.on_message(cx, service, link, message)) {
+                    let why = format!("malformed or unexpected leader transfer message of type {}", request.xid.0);
+                    self.reject(cx, service, link, why);
                 }
                 self.transfer.wake(cx.now, &service.clients);
                 return true;
@@ -358,9 +426,31 @@ impl Ensemble {
             }
             _ => return false,
         };
-        self.transfer.on_handshake(self.consensus.zab(), link, version);
+        self.consensus.on_handshake(link, version);
         service.space.on_handshake(self.zab(), link, version);
         false
+    }
+
+    /// Returns false if the peer is in no position to send the message.
+    fn on_message(&mut self, cx: &mut Step, service: &mut Service, link: LinkId, message: Message) -> bool {
+        let zab = self.consensus.zab();
+        match (message, zab.leader_link()) {
+            (Message::LogsMoves { after }, Some(leader)) if leader == link => {
+                let Some(epoch) = zab.report().epoch.filter(|_| !self.is_synced()) else { return false };
+                self.failover.on_announcement(epoch, after);
+            }
+            (claim @ Message::Claim(_), Some(leader)) if zab.serves_observer(link) => claim.send(leader, cx.out),
+            (Message::Claim(listed), None) if self.consensus.serves_learner(link) => {
+                service.clients.sessions_mut().claim(link, &listed, cx.now.monotonic, |owner| !zab.has_link(owner));
+            }
+            (message, _) => {
+                let Ok(action) = self.transfer.on_message(cx, &self.consensus, service, link, message) else {
+                    return false;
+                };
+                action.into_iter().for_each(|action| self.perform(cx, service, action));
+            }
+        }
+        true
     }
 
     /// Decodes a proposed transaction before Zab logs it, so that an invalid one only costs the link.
@@ -418,9 +508,23 @@ impl Ensemble {
         self.drive(cx, service, Input::LinkClosed { link });
     }
 
-    // Leader transfer
+    // Changes of leader
 
-    /// Returns the input unless a transfer holds it.
+    /// Closes the connections that a hold has kept open.
+    fn disconnect(&mut self, cx: &mut Step, service: &mut Service, reason: DisconnectReason) {
+        self.failover.disconnect(cx, &mut service.clients, reason);
+        self.transfer.on_disconnect(cx, &mut service.clients);
+    }
+
+    /// Runs under the write lock, so that the deferred watch events precede every read of the new state.
+    pub fn advance_failover(&mut self, cx: &mut Step, service: &mut Service, watches: &mut WatchTable) {
+        if !service.flight.has_due() && self.failover.advance(cx, &self.consensus, &mut service.clients) {
+            service.resume(cx, watches);
+            self.transfer.wake(cx.now, &service.clients);
+        }
+    }
+
+    /// Returns the input unless it has to wait for a change of leader.
     #[inline]
     pub fn admit(&mut self, now: Now, service: &mut Service, input: input::Input) -> Option<input::Input> {
         if !self.transfer.is_active(&service.clients) {
@@ -452,15 +556,15 @@ impl Ensemble {
 
     fn perform(&mut self, cx: &mut Step, service: &mut Service, action: Action) {
         match action {
-            Action::Switch(leader) => {
+            Action::Switch { leader, is_drained } => {
+                self.failover.set_drained(is_drained);
                 self.drive(cx, service, Event::SwitchLeader { leader });
-                if self.zab().report().leader != Some(leader) {
-                    self.transfer.abort(cx, &mut service.clients);
-                }
             }
             Action::AbandonSwitch => self.drive(cx, service, Event::AbandonSwitch),
-            Action::Retire => self.drive(cx, service, Event::Retire),
-            Action::Reject(link, why) => self.reject(cx, service, link, why),
+            Action::Retire => {
+                self.drive(cx, service, Event::Retire);
+                self.disconnect(cx, service, DisconnectReason::NotServing);
+            }
             Action::RelayHeld => {
                 for input in service.clients.take_held_learner_packets() {
                     if !self.is_from_non_learner(&input)
@@ -477,17 +581,17 @@ impl Ensemble {
     /// server keeps leading and refusing.
     pub fn review_space(&mut self, cx: &mut Step, service: &mut Service) {
         let Some(candidates) = service.space.review(cx, &self.consensus) else { return };
-        let zab = self.consensus.zab();
+        let consensus = &self.consensus;
         candidates
             .into_iter()
             .rev()
-            .any(|to| self.transfer.begin(cx.now, zab, TransferGoal::Server(to), None, cx.out).is_ok());
+            .any(|to| self.transfer.begin(cx.now, consensus, TransferGoal::Server(to), None, cx.out).is_ok());
     }
 
     // Work that needs the write lock
 
     pub fn needs_write_lock(&self) -> bool {
-        self.replacement.is_some() || !self.freezes.is_empty() || self.is_config_due
+        self.replacement.is_some() || !self.freezes.is_empty() || self.is_config_due || self.failover.is_due()
     }
 
     pub fn on_state_replaced(&mut self, service: &Service, tree: Box<Tree>) {
@@ -505,7 +609,11 @@ impl Ensemble {
             let last = tree.last_processed();
             service.flight = Flight::new(last);
             self.is_config_due = true;
-            self.drive(&mut Step::new(tree, now, effects), service, Input::StateReplaced { last });
+            let cx = &mut Step::new(tree, now, effects);
+            if !service.clients.truncate(last) {
+                self.disconnect(cx, service, DisconnectReason::Snapshot);
+            }
+            self.drive(cx, service, Input::StateReplaced { last });
         }
         if std::mem::take(&mut self.is_config_due) {
             let config = self.zab().ensemble();
@@ -536,10 +644,10 @@ impl Ensemble {
     }
 }
 
-/// Sends the SYNCs that are due when learners are notified of the commits through `reached`.
+/// Sends the SYNCs and REVALIDATEs that are due when learners are notified of the commits through `reached`.
 fn send_syncs(reached: Zxid, flight: &mut Flight, out: &mut Outputs) {
-    while let Some(link) = flight.pop_learner_sync(reached) {
-        out.send_packet(link, Packet::Sync { zxid: Zxid::ZERO });
+    while let Some((link, packet)) = flight.pop_learner_response(reached) {
+        out.send_packet(link, packet);
     }
 }
 

@@ -3,18 +3,27 @@
 #![allow(deprecated)]
 
 use crate::auth::SessionPasswords;
+use crate::pipeline::flight::Flight;
 use crate::session::connect::{self, Verdict};
 use crate::transfer::{FinishedCommand, TransferEvent, TransferGoal, TransferResult};
 use crate::{Effects, Event, Input, Now, Options, Outputs, Replica, Setup, State, WatchTable};
 use oxkeeper_proto::client::ConnectRequest;
 use oxkeeper_types::Zxid;
-use oxkeeper_zab::{Durable, ZabOptions};
+use oxkeeper_zab::{Durable, LinkId, ZabOptions};
 use std::mem::take;
 
 #[doc(hidden)]
 #[deprecated(note = "use `Replica::handle`, which also knows the session secret")]
 pub fn judge(options: &Options, request: &ConnectRequest, last: Zxid) -> Verdict {
     connect::decide(&SessionPasswords::default(), options, request, last)
+}
+
+impl Flight {
+    #[doc(hidden)]
+    #[deprecated(note = "use `Replica::handle`")]
+    pub fn pop_learner_sync(&mut self, reached: Zxid) -> Option<LinkId> {
+        self.pop_learner_response(reached).map(|(link, _)| link)
+    }
 }
 
 fn pop_first<T>(queue: &mut Vec<T>) -> Option<T> {
@@ -26,6 +35,7 @@ impl Replica {
     fn adapt(&mut self, out: &mut Outputs, run: impl FnOnce(&mut Replica, &mut Effects)) {
         let mut effects = Effects { io: take(out), signals: take(&mut self.unpolled) };
         run(self, &mut effects);
+        effects.signals.failover_events.clear();
         (*out, self.unpolled) = (effects.io, effects.signals);
     }
 

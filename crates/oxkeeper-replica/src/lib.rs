@@ -16,6 +16,7 @@
 //! | `replica` | The entry points; what a standalone server does in place of consensus |
 //! | `ensemble` | Zab's outputs and the quorum packets; absent on a standalone server |
 //! | `transfer` | The phases of a leader transfer |
+//! | `failover` | The hold that keeps connections open through a change of leader |
 //! | `service` | The components that every server has, which follow |
 //! | `clients` | Connections, session ownership, and held and forwarded requests |
 //! | `pipeline` | Prepared changes, and transactions and syncs in flight |
@@ -30,6 +31,8 @@ mod consensus;
 pub mod distribution;
 mod eager;
 mod ensemble;
+mod extension;
+mod failover;
 pub mod input;
 mod legacy;
 pub mod namespaces;
@@ -50,6 +53,7 @@ mod step;
 pub mod transfer;
 pub mod watch;
 
+pub use failover::{DisconnectReason, FailoverEvent, is_move_record};
 pub use input::{Event, Input, Now, Submitted};
 pub use options::{Options, Setup};
 pub use output::{CloseReason, Control, Effects, Mode, Outputs, PeerOutput, Signals};

@@ -25,6 +25,8 @@ pub struct Setup {
     pub local_sessions: bool,
     /// `localSessionsUpgradingEnabled`: an ephemeral create makes its local session global instead of failing.
     pub local_session_upgrading: bool,
+    /// `keepConnectionsOnLeaderLoss`. The I/O layer must then serve no request while the mode is [`crate::Mode::Looking`].
+    pub keep_connections: bool,
 }
 
 impl Setup {

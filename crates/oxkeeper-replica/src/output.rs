@@ -1,6 +1,7 @@
 //! Every effect that a server can produce.
 
 use crate::audit::AuditRecord;
+use crate::failover::FailoverEvent;
 use crate::report::{DigestMismatch, QuotaExceeded};
 use crate::transfer::{FinishedCommand, TransferEvent, TransferResult};
 use oxkeeper_proto::election::Notification;
@@ -33,6 +34,8 @@ pub struct Signals {
     /// In order. The I/O layer must process them before it sends the packets of the same round.
     pub transfer_events: Vec<TransferEvent>,
     pub finished_commands: Vec<FinishedCommand>,
+    /// For the log and the metrics, in order.
+    pub failover_events: Vec<FailoverEvent>,
 }
 
 /// Work for the disk, the sockets and the logs. Released programs build it with struct literals: new fields belong in
@@ -118,7 +121,7 @@ pub enum Mode {
     Follower,
     Observer,
     ReadOnly,
-    /// Clients are not served: connections are closed at their handshake.
+    /// Clients are not served. Connections that are still open get no response until the mode changes.
     Looking,
 }
 

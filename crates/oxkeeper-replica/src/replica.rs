@@ -2,7 +2,7 @@
 //!
 //! On a standalone server a transaction is committed once the disk has synced it. In an ensemble Zab decides.
 
-use crate::clients::{Accepted, Clients, OwnWrite, Upstream};
+use crate::clients::{Accepted, Admission, Clients, OwnWrite, Upstream};
 use crate::ensemble::Ensemble;
 use crate::input::{Event, Input, Now, Submitted};
 use crate::options::{Options, Setup};
@@ -46,11 +46,15 @@ impl Replica {
         assert!(options.apply_batch_max > 0, "apply_batch_max must be positive");
         let ensemble = setup.ensemble.map(|(zab, durable)| {
             assert_eq!(options.server, zab.me, "the replica and Zab must have the same server ID");
-            Ensemble::new(reconfigure::reconcile_with_tree(zab, tree), setup.zab_features, durable, now.monotonic)
+            let zab = reconfigure::reconcile_with_tree(zab, tree);
+            Ensemble::new(zab, setup.zab_features, durable, setup.keep_connections, now.monotonic)
         });
         let mut clients = Clients::new(&options, setup.session_passwords, ensemble.is_none(), tree, now);
         if setup.local_sessions {
             clients.enable_local_sessions(setup.local_session_upgrading);
+        }
+        if setup.keep_connections {
+            clients.keep_connections();
         }
         let service = Service {
             clients,
@@ -88,6 +92,9 @@ impl Replica {
         let first_delivery = effects.io.deliveries.len();
         self.service.apply_batch(tree, watches, now, &mut effects.io);
         let cx = &mut Step::new(tree, now, effects);
+        if let Some(ensemble) = &mut self.ensemble {
+            ensemble.advance_failover(cx, &mut self.service, watches);
+        }
         for request in self.service.clients.resume_local_requests(cx, first_delivery) {
             self.on_request(cx, request);
         }
@@ -149,7 +156,7 @@ impl Replica {
         self.service.clients.sessions().local_buckets()
     }
 
-    /// The number of inputs that wait for a transfer to end.
+    /// The number of inputs that wait for a change of leader to end.
     pub fn held_inputs(&self) -> usize {
         self.service.clients.held().len()
     }
@@ -249,8 +256,12 @@ impl Replica {
         let epoch_began = self.ensemble.as_ref().and_then(|ensemble| ensemble.zab().epoch_began());
         let (last, upstream) = (cx.tree.last_processed().max(epoch_began.unwrap_or(Zxid::ZERO)), self.upstream());
         let Service { clients, options, .. } = &mut self.service;
-        if let Some(create_session) = clients.on_connect(cx, options, (conn, request), last, upstream) {
-            self.propose_own(cx, create_session);
+        match (clients.on_connect(cx, options, (conn, request), last, upstream), &mut self.ensemble) {
+            (Some(Admission::CreateSession(write)), _) => self.propose_own(cx, write),
+            (Some(Admission::MoveRecord { session, origin }), Some(ensemble)) => {
+                ensemble.record_move(cx, &mut self.service, session, origin);
+            }
+            _ => {}
         }
     }
 

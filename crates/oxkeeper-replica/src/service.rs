@@ -1,12 +1,11 @@
 //! The components that every server has, standalone or not, and the stages of a write that span several of them.
 
-use crate::clients::Clients;
+use crate::clients::{Clients, Deferred};
 use crate::input::Now;
 use crate::options::Options;
 use crate::output::{Mode, Outputs};
 use crate::pipeline::flight::{Due, Flight, Origin, Proposed};
 use crate::pipeline::prep::PrepRequest;
-use crate::pipeline::reply::send_sync_reply;
 use crate::pipeline::writes::Writes;
 use crate::reaper::Reaper;
 use crate::reconfigure;
@@ -63,6 +62,7 @@ impl Service {
 
     pub fn on_logged(&mut self, bytes: usize, out: &mut Outputs) {
         self.space.on_logged(bytes);
+        self.clients.on_logged(bytes);
         self.snapshots.on_logged(bytes, out);
     }
 
@@ -72,7 +72,7 @@ impl Service {
             match self.flight.pop_due() {
                 None => break,
                 Some(Due::Txn(proposed)) => self.apply(tree, watches, now, proposed, out),
-                Some(Due::Sync(sync)) => send_sync_reply(&sync, tree.last_processed(), out),
+                Some(Due::Sync(sync)) => self.clients.respond_to_sync(&sync, tree.last_processed(), out),
             }
         }
     }
@@ -84,12 +84,23 @@ impl Service {
         if self.clients.is_primary() {
             assert!(!applied.is_refused(), "{entry:?} was prepared and cannot be applied: {applied:?}");
         }
-        self.clients.on_applied(&entry.header, &mut applied, now);
+        self.clients.on_applied(entry, &mut applied, now, out);
         // Without a leader this is the uncommitted tail of the log, which no client may see.
         if !matches!(self.clients.mode(), Mode::Looking | Mode::ReadOnly) {
             self.writes.trigger(watches, &self.options, out);
             self.clients.respond(now, proposed, applied, out);
+        } else if self.clients.is_suspended() {
+            self.clients.defer(Deferred { proposed, applied, changes: self.writes.take_changes() });
         }
+    }
+
+    /// Ends a hold: sends the deferred watch events and responses in their usual order, and serves again.
+    pub fn resume(&mut self, cx: &mut Step, watches: &mut WatchTable) {
+        for deferred in self.clients.take_deferred() {
+            self.writes.trigger_deferred(&deferred.changes, watches, &self.options, cx.out);
+            self.clients.respond_deferred(cx.now, deferred, cx.out);
+        }
+        self.clients.resume(cx);
     }
 
     /// Whether this server's clients are refused writes that add data.

@@ -1,6 +1,8 @@
 //! An ensemble's forwarding, syncs, session moves and expiry, watches and leader changes.
 
 mod cluster;
+#[path = "ensemble/failover.rs"]
+mod failover;
 #[path = "ensemble/local_sessions.rs"]
 mod local_sessions;
 #[path = "ensemble/reads.rs"]

@@ -37,6 +37,11 @@ pub(super) const ROWS: &[OptionDef] = &[
         "Allow membership changes at run time. Difference: The directory of zoo.cfg must be writable.",
     ),
     g("leaderServes", Kind::Word { word: "no", sets: false }, "`no` makes the leader refuse client sessions."),
+    g(
+        "keepConnectionsOnLeaderLoss",
+        flag(true),
+        "Keep client connections open while a new leader is elected. Difference: Oxkeeper only; ZooKeeper closes them.",
+    ),
     g("cnxTimeout", int(Unit::Ms, 1, 5000), "Connect timeout of election connections."),
     g(
         "quorumCnxnTimeoutMs",

@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 #[derive(Debug, Default)]
 pub(super) struct Forwarded {
-    /// Requests that return as transactions, by session, oldest first. The map is never iterated.
+    /// Requests that return as transactions, by session, oldest first.
     writes: HashMap<SessionId, VecDeque<Origin>, foldhash::fast::FixedState>,
     /// Oldest first, because SYNC packets carry no identifier.
     syncs: VecDeque<Submitted>,
@@ -82,8 +82,19 @@ impl Forwarded {
         }
     }
 
-    /// The connections that wait for a revalidation.
-    pub fn into_handshakes(self) -> impl Iterator<Item = ConnId> {
-        self.revalidations.into_values().flatten().flatten().map(|handshake| handshake.conn)
+    /// The handshakes that wait for a revalidation.
+    pub fn revalidations(&self) -> impl Iterator<Item = (SessionId, Handshake)> {
+        self.revalidations.iter().flat_map(|(session, waiting)| waiting.iter().flatten().map(|open| (*session, *open)))
+    }
+
+    /// The handshakes that wait for a new session, by connection.
+    pub fn creations(&self) -> Vec<Handshake> {
+        let creation = |origin: &Origin| match *origin {
+            Origin::Handshake { conn, timeout, read_only, .. } => Some(Handshake { conn, timeout, read_only }),
+            _ => None,
+        };
+        let mut creations: Vec<_> = self.writes.values().flatten().filter_map(creation).collect();
+        creations.sort_unstable_by_key(|handshake| handshake.conn);
+        creations
     }
 }

@@ -1,10 +1,13 @@
 //! Opens and resumes sessions.
 
 use super::forwarded::Handshake;
+use super::sessions::Connected;
 use super::{Clients, OwnWrite, Upstream, is_replicated};
+use crate::input::Now;
 use crate::options::Options;
 use crate::output::{CloseReason, Control, Mode, Outputs};
 use crate::pipeline::flight::Origin;
+use crate::session::Speaker;
 use crate::session::connect::{self, Verdict, timeout_ms};
 use crate::step::Step;
 use oxkeeper_proto::client::{ConnectRequest, ConnectResponse};
@@ -12,8 +15,15 @@ use oxkeeper_proto::jute::Writer;
 use oxkeeper_proto::quorum::{Packet, Revalidate};
 use oxkeeper_types::{ConnId, SessionId, Zxid};
 
+/// What the primary must propose for a connect request.
+#[derive(Debug)]
+pub(crate) enum Admission {
+    CreateSession(OwnWrite),
+    MoveRecord { session: SessionId, origin: Origin },
+}
+
 impl Clients {
-    /// Returns the createSession that the primary must propose, if any. This server has everything through `last`.
+    /// Returns what the primary must propose, if anything. This server has everything through `last`.
     pub fn on_connect(
         &mut self,
         cx: &mut Step,
@@ -21,17 +31,19 @@ impl Clients {
         (conn, request): (ConnId, &ConnectRequest),
         last: Zxid,
         upstream: Option<Upstream>,
-    ) -> Option<OwnWrite> {
+    ) -> Option<Admission> {
         let read_only = request.read_only;
         let reason = match self.mode {
             Mode::Looking => CloseReason::NotServing,
             Mode::Leader if !options.leader_serves => CloseReason::NotServing,
             Mode::ReadOnly if read_only != Some(true) => CloseReason::ReadOnlyServer,
             _ => match connect::decide(&self.passwords, options, request, last) {
-                Verdict::New { timeout } => return self.create(cx, Handshake { conn, timeout, read_only }, upstream),
+                Verdict::New { timeout } => {
+                    let write = self.create(cx, Handshake { conn, timeout, read_only }, upstream);
+                    return write.map(Admission::CreateSession);
+                }
                 Verdict::Resume { session, timeout } => {
-                    self.resume(cx, session, Handshake { conn, timeout, read_only }, upstream);
-                    return None;
+                    return self.resume_session(cx, session, Handshake { conn, timeout, read_only }, upstream);
                 }
                 Verdict::Refuse => {
                     self.refuse(conn, read_only, cx.out);
@@ -49,7 +61,7 @@ impl Clients {
         self.counters.sessions_created += 1;
         if self.mode == Mode::ReadOnly {
             // No other server learns of this session, and it ends with its connection.
-            self.attach(cx, session, handshake);
+            self.attach(session, handshake, Zxid::ZERO, cx.now, cx.out);
         } else if self.sessions.has_local() {
             self.sessions.open_local(conn, session, timeout, cx.now.monotonic);
             self.establish(session, handshake, cx.out);
@@ -64,7 +76,13 @@ impl Clients {
         None
     }
 
-    fn resume(&mut self, cx: &mut Step, session: SessionId, handshake: Handshake, upstream: Option<Upstream>) {
+    fn resume_session(
+        &mut self,
+        cx: &mut Step,
+        session: SessionId,
+        handshake: Handshake,
+        upstream: Option<Upstream>,
+    ) -> Option<Admission> {
         if let Some(upstream) = self.forwards_to(upstream).filter(|_| !self.sessions.is_local(session)) {
             // Unread requests of the old connection must not follow the revalidation. They could be applied after
             // newer ones that the client has sent through another server.
@@ -75,25 +93,48 @@ impl Clients {
         } else if self.mode == Mode::ReadOnly && is_replicated(cx.tree, session) {
             // Only a leader knows whether it is alive (ZooKeeper's `ReadOnlyZooKeeperServer.validateSession`).
             cx.out.close(handshake.conn, CloseReason::SessionOfEnsemble);
-        } else if self.mode != Mode::ReadOnly && self.sessions.is_open(session) {
-            self.attach(cx, session, handshake);
-        } else {
+        } else if self.mode == Mode::ReadOnly || !self.sessions.is_open(session) {
             self.refuse(handshake.conn, handshake.read_only, cx.out);
+        } else if self.keeps_connections && !self.sessions.is_local(session) {
+            // The session has no owner until its move record commits.
+            let Handshake { conn, timeout, read_only } = handshake;
+            self.sessions.supersede(session, conn, cx.out);
+            self.sessions.assign(session, timeout, Some(Speaker::Ended), cx.now.monotonic);
+            self.forwarded.push_revalidation(session, handshake);
+            return Some(Admission::MoveRecord {
+                session,
+                origin: Origin::Handshake { conn, session, timeout, read_only },
+            });
+        } else {
+            self.attach(session, handshake, Zxid::ZERO, cx.now, cx.out);
         }
+        None
     }
 
-    pub fn on_revalidated(&mut self, cx: &mut Step, session: SessionId, is_valid: bool) {
+    /// The leader's response follows the commit of `committed`, which includes this connection's move record.
+    pub fn on_revalidated(&mut self, cx: &mut Step, session: SessionId, is_valid: bool, committed: Zxid) {
         match self.forwarded.pop_revalidation(session) {
-            Some(handshake) if is_valid => self.attach(cx, session, handshake),
+            Some(handshake) if is_valid => self.attach(session, handshake, committed, cx.now, cx.out),
             Some(Handshake { conn, read_only, .. }) => self.refuse(conn, read_only, cx.out),
             None => {}
         }
     }
 
-    fn attach(&mut self, cx: &mut Step, session: SessionId, handshake: Handshake) {
+    /// On the leader: the move record `zxid` of one of its own connections has committed.
+    pub(super) fn on_own_move(&mut self, session: SessionId, zxid: Zxid, now: Now, out: &mut Outputs) {
+        let Some(handshake) = self.forwarded.pop_revalidation(session) else { return };
+        match self.sessions.open(session).map(|live| live.speaker) {
+            None => self.refuse(handshake.conn, handshake.read_only, out),
+            Some(Some(Speaker::Learner(_))) => out.close(handshake.conn, CloseReason::SessionMoved),
+            Some(_) => self.attach(session, handshake, zxid, now, out),
+        }
+    }
+
+    fn attach(&mut self, session: SessionId, handshake: Handshake, resumed_at: Zxid, now: Now, out: &mut Outputs) {
         self.counters.sessions_resumed += 1;
-        self.sessions.attach(handshake.conn, session, handshake.timeout, cx.now.monotonic, cx.out);
-        self.establish(session, handshake, cx.out);
+        let Handshake { conn, timeout, .. } = handshake;
+        self.sessions.attach(Connected { session, conn, timeout }, resumed_at, now.monotonic, out);
+        self.establish(session, handshake, out);
     }
 
     pub(super) fn establish(

@@ -25,6 +25,10 @@ impl Held {
         self.inputs.is_empty()
     }
 
+    pub fn has_learner_packets(&self) -> bool {
+        self.learner_bytes > 0
+    }
+
     pub fn is_overloaded(&self) -> bool {
         self.learner_bytes > LEARNER_BYTES_MAX
     }
@@ -34,6 +38,11 @@ impl Held {
             self.learner_bytes += held_size(packet);
         }
         self.inputs.push_back(input);
+    }
+
+    /// Puts clients' inputs ahead of everything else.
+    pub(super) fn push_front(&mut self, inputs: Vec<Input>) {
+        inputs.into_iter().rev().for_each(|input| self.inputs.push_front(input));
     }
 
     pub(super) fn take(&mut self) -> VecDeque<Input> {

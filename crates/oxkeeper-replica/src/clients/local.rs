@@ -67,6 +67,12 @@ impl LocalRequests {
         if is_ready { std::mem::take(&mut self.waiting) } else { Vec::new() }
     }
 
+    /// Forgets the probe and the requests in flight. Returns the requests that waited for them.
+    pub fn take_unsent(&mut self) -> Vec<Submitted> {
+        let LocalRequests { in_flight, waiting, .. } = std::mem::take(self);
+        in_flight.into_values().filter_map(|in_flight| in_flight.close).chain(waiting).collect()
+    }
+
     /// Records a request that goes ahead without an upgrade.
     pub fn on_submitted(&mut self, request: &Submitted, is_ephemeral: bool) {
         self.in_flight.entry(request.conn).or_default().requests += 1;

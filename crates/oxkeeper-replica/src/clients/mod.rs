@@ -1,11 +1,11 @@
 //! This server's clients: their connections, session ownership, and held and forwarded requests.
 //!
 //! [`Clients`] does not know consensus. Its owner reports role changes, names the link to the leader, and proposes the
-//! writes that it returns. When the leader goes away there are two choices:
+//! writes that it returns. When the leader goes away, [`Clients::disconnect_all`] closes every connection, as ZooKeeper
+//! does, unless [`Clients::suspend`] has kept them open.
 //!
-//! - [`Clients::disconnect_all`] closes every connection, as ZooKeeper does in an election.
-//! - [`Clients::set_holding`] keeps them open. Their inputs queue up, no session expires, and once the hold ends the
-//!   owner replays [`Clients::take_released`] in order.
+//! During a suspension, and while a leader transfer has paused writes, clients' inputs queue up and no session expires.
+//! Afterwards the owner replays [`Clients::take_released`] in order.
 
 mod closed;
 mod forwarded;
@@ -15,10 +15,13 @@ mod local;
 mod relay;
 mod requests;
 mod sessions;
+mod suspension;
 #[cfg(test)]
 mod tests;
 
+pub(crate) use handshake::Admission;
 pub(crate) use relay::MOVED;
+pub(crate) use suspension::Deferred;
 
 use crate::auth::SessionPasswords;
 use crate::auth::password::SessionIds;
@@ -40,6 +43,10 @@ use oxkeeper_zab::{LinkId, RoleChange};
 use relay::Relay;
 use sessions::Sessions;
 use std::collections::{BTreeMap, VecDeque};
+use suspension::Suspension;
+
+/// A sync of "/".
+const SYNC_BODY: Bytes = Bytes::from_static(b"\0\0\0\x01/");
 
 /// A learner's link to its leader.
 #[derive(Clone, Copy, Debug)]
@@ -86,8 +93,13 @@ enum Role {
 #[derive(Debug)]
 pub(crate) struct Clients {
     role: Role,
-    /// Differs from `role` during a hold and while a learner synchronises.
+    /// The mode that the role allows.
+    role_mode: Mode,
+    /// Differs from `role_mode` during a suspension and in read-only mode.
     mode: Mode,
+    /// `keepConnectionsOnLeaderLoss`: unanswered requests are retained, and a leader logs session moves.
+    keeps_connections: bool,
+    suspension: Option<Suspension>,
     sessions: Sessions,
     ids: SessionIds,
     passwords: SessionPasswords,
@@ -97,7 +109,7 @@ pub(crate) struct Clients {
     relay: Relay,
     /// On a learner: the sessions that were active since the last PING response, with their timeouts.
     touched: BTreeMap<SessionId, Millis>,
-    is_holding: bool,
+    is_paused: bool,
     held: Held,
     is_audited: bool,
     /// Only the session counters are used.
@@ -114,7 +126,10 @@ impl Clients {
         }
         Clients {
             role,
+            role_mode: mode,
             mode,
+            keeps_connections: false,
+            suspension: None,
             sessions,
             ids: SessionIds::new(now.wall, options.seed, options.server, options.owner_rules, tree.sessions().iter()),
             passwords,
@@ -123,7 +138,7 @@ impl Clients {
             forwarded: Forwarded::default(),
             relay: Relay::default(),
             touched: BTreeMap::new(),
-            is_holding: false,
+            is_paused: false,
             held: Held::default(),
             is_audited: options.audit,
             counters: Counters::default(),
@@ -136,6 +151,10 @@ impl Clients {
             self.sessions.enable_local();
             self.upgrades_local = upgrading;
         }
+    }
+
+    pub fn keep_connections(&mut self) {
+        self.keeps_connections = self.mode != Mode::Standalone;
     }
 
     pub fn mode(&self) -> Mode {
@@ -166,7 +185,7 @@ impl Clients {
     // Roles
 
     pub fn on_role(&mut self, cx: &mut Step, role: RoleChange) {
-        if self.mode == Mode::ReadOnly || (role == RoleChange::Looking && !self.is_holding) {
+        if self.mode == Mode::ReadOnly || (role == RoleChange::Looking && !self.is_suspended()) {
             self.disconnect_all(cx.out);
         }
         self.role = match role {
@@ -174,23 +193,25 @@ impl Clients {
             RoleChange::Leading { .. } => Role::Primary,
             RoleChange::Following { .. } | RoleChange::Observing { .. } => Role::Learner,
         };
-        match role {
-            RoleChange::Looking => self.relay = Relay::default(),
-            RoleChange::Leading { .. } => {
-                self.sessions.restart(cx.tree.sessions().iter(), cx.now.monotonic);
-                self.serve(Mode::Leader, cx.out);
-            }
-            RoleChange::Following { serving: true, .. } => self.serve(Mode::Follower, cx.out),
-            RoleChange::Observing { serving: true, .. } => self.serve(Mode::Observer, cx.out),
-            _ => {}
+        self.role_mode = match role {
+            RoleChange::Leading { .. } => Mode::Leader,
+            RoleChange::Following { serving: true, .. } => Mode::Follower,
+            RoleChange::Observing { serving: true, .. } => Mode::Observer,
+            _ => Mode::Looking,
+        };
+        if role == RoleChange::Looking {
+            self.relay = Relay::default();
+            self.held.take_learner_packets();
+        } else if self.is_primary() {
+            self.sessions.restart(cx.tree.sessions().iter(), cx.now.monotonic);
         }
+        self.serve_role(cx.out);
     }
 
-    /// A leader that keeps its connections becomes a follower to them, and forgets all other sessions.
-    pub fn demote(&mut self, cx: &mut Step) {
-        if self.mode == Mode::Leader {
-            self.sessions.restart(std::iter::empty(), cx.now.monotonic);
-            self.serve(Mode::Follower, cx.out);
+    /// Starts serving if the role allows it and no suspension is in progress.
+    pub fn serve_role(&mut self, out: &mut Outputs) {
+        if self.role_mode != Mode::Looking && !self.is_suspended() {
+            self.serve(self.role_mode, out);
         }
     }
 
@@ -199,13 +220,20 @@ impl Clients {
         out.controls.push(Control::Serve { mode });
     }
 
-    /// Stops serving: closes all connections and forgets their forwarded requests.
+    /// Stops serving: closes all connections and forgets their requests.
     pub fn disconnect_all(&mut self, out: &mut Outputs) {
-        if self.mode == Mode::Looking {
+        if self.suspension.take().is_none() && self.mode == Mode::Looking {
             return;
         }
         let mut conns = self.sessions.clear();
-        conns.extend(std::mem::take(&mut self.forwarded).into_handshakes());
+        conns.extend(std::mem::take(&mut self.forwarded).revalidations().map(|(_, handshake)| handshake.conn));
+        for input in self.held.take() {
+            match input {
+                Input::Connect { conn, .. } => conns.push(conn),
+                Input::Peer(_) => self.held.push(input),
+                _ => {}
+            }
+        }
         conns.sort_unstable();
         conns.dedup();
         conns.into_iter().for_each(|conn| out.close(conn, CloseReason::NotServing));
@@ -216,8 +244,13 @@ impl Clients {
 
     // Holding
 
-    pub fn set_holding(&mut self, is_holding: bool) {
-        self.is_holding = is_holding;
+    /// Holds clients' inputs while reads continue.
+    pub fn set_paused(&mut self, is_paused: bool) {
+        self.is_paused = is_paused;
+    }
+
+    pub fn is_holding(&self) -> bool {
+        self.is_paused || self.is_suspended()
     }
 
     pub fn held(&self) -> &Held {
@@ -231,7 +264,7 @@ impl Clients {
             self.touch(request.session, now);
         }
         let is_client = matches!(input, Input::Submit(_) | Input::Connect { .. } | Input::Disconnected { .. });
-        if is_client && (self.is_holding || !self.held.is_empty()) {
+        if is_client && (self.is_holding() || !self.held.is_empty()) {
             self.hold(input);
             return None;
         }
@@ -244,25 +277,16 @@ impl Clients {
 
     /// The inputs to replay, oldest first. Empty while the hold lasts.
     pub fn take_released(&mut self) -> VecDeque<Input> {
-        if self.is_holding { VecDeque::new() } else { self.held.take() }
+        if self.is_holding() { VecDeque::new() } else { self.held.take() }
     }
 
     pub fn take_held_learner_packets(&mut self) -> VecDeque<Input> {
         self.held.take_learner_packets()
     }
 
-    /// Drops the held inputs, and closes the connections whose handshake is among them.
-    pub fn discard_held(&mut self, out: &mut Outputs) {
-        for input in self.held.take() {
-            if let Input::Connect { conn, .. } = input {
-                out.close(conn, CloseReason::NotServing);
-            }
-        }
-    }
-
     /// Whether a request that is not held still waits for the leader.
     pub fn awaits_leader(&self) -> bool {
-        !self.forwarded.is_empty() || self.local.has_waiting()
+        !self.forwarded.is_empty() || self.local.has_waiting() || self.is_suspended()
     }
 
     pub fn on_disconnected(&mut self, conn: ConnId) {
@@ -292,12 +316,13 @@ impl Clients {
 
     /// Nothing expires during a hold, because a held handshake may be about to resume a session.
     pub fn expires_global(&self) -> bool {
-        self.is_primary() && !self.is_holding
+        self.is_primary() && !self.is_holding()
     }
 
     /// Ends the local sessions that have expired, and returns the global ones, for which the primary proposes a closeSession.
     pub fn expire(&mut self, cx: &mut Step) -> Vec<SessionId> {
-        if self.is_holding {
+        if self.is_holding() {
+            self.close_overdue(cx.now, cx.out);
             return Vec::new();
         }
         let local = self.sessions.expire_local(cx.now.monotonic);
@@ -308,8 +333,11 @@ impl Clients {
     }
 
     pub fn next_deadline(&self) -> Option<Millis> {
+        if self.is_holding() {
+            return self.next_suspension_deadline();
+        }
         let global = self.sessions.global().next_deadline().filter(|_| self.is_primary());
-        global.into_iter().chain(self.sessions.next_local_deadline()).min().filter(|_| !self.is_holding)
+        global.into_iter().chain(self.sessions.next_local_deadline()).min()
     }
 }
 

@@ -2,22 +2,23 @@
 
 use super::forwarded::Handshake;
 use super::relay::Sender;
-use super::{Accepted, Clients, OwnWrite, Role, Upstream, is_replicated, local};
+use super::sessions::Unanswered;
+use super::{Accepted, Clients, OwnWrite, Role, SYNC_BODY, Upstream, is_replicated, local};
 use crate::audit::Asked;
+use crate::failover::is_move_record;
 use crate::input::{Now, Submitted};
 use crate::output::{CloseReason, Mode, Outputs};
 use crate::pipeline::flight::{ClientSync, Origin, Proposed};
-use crate::pipeline::reply::{send_reply, send_status};
+use crate::pipeline::reply::{send_reply, send_status, send_sync_reply};
 use crate::session::Speaker;
 use crate::space::DISK_FULL;
 use crate::step::Step;
-use bytes::Bytes;
 use oxkeeper_proto::client::SetDataRequest;
 use oxkeeper_proto::jute::Writer;
 use oxkeeper_proto::quorum::{self, Packet};
-use oxkeeper_proto::txn::{Txn, TxnHeader};
+use oxkeeper_proto::txn::{Txn, TxnEntry};
 use oxkeeper_tree::Applied;
-use oxkeeper_types::{ErrorCode, OpCode, SessionId, Xid};
+use oxkeeper_types::{ConnId, ErrorCode, OpCode, SessionId, Xid, Zxid};
 use std::sync::Arc;
 
 impl Clients {
@@ -124,9 +125,21 @@ impl Clients {
             (OpCode::Sync, _) => session_check.err(),
             // Like a sync, the refusal keeps its place among the responses and takes no space in the log.
             (_, Ok(())) if lacks_space => Some(DISK_FULL),
-            _ => return Some(Accepted::Write { origin: self.origin_of(&request), request, session_check }),
+            _ => {
+                self.retain(&request, false);
+                return Some(Accepted::Write { origin: self.origin_of(&request), request, session_check });
+            }
         };
+        self.retain(&request, true);
         Some(Accepted::Sync(ClientSync { request, refused }))
+    }
+
+    /// Keeps a request until its response, in case it has to be replayed under another leader.
+    #[inline]
+    fn retain(&mut self, request: &Submitted, is_sync: bool) {
+        if self.keeps_connections {
+            self.sessions.push_unanswered(Unanswered { request: request.clone(), is_sync });
+        }
     }
 
     fn origin_of(&self, request: &Submitted) -> Origin {
@@ -159,9 +172,10 @@ impl Clients {
         }
         // A write that the leader would refuse travels as a sync, which keeps its place and takes no space in the log.
         let (op, body) = match lacks_space {
-            true => (OpCode::Sync, Bytes::from_static(b"\0\0\0\x01/")),
+            true => (OpCode::Sync, SYNC_BODY),
             false => (op, request.body.clone()),
         };
+        self.retain(&request, op == OpCode::Sync);
         let auth = request.auth.clone();
         if op == OpCode::Sync {
             self.forwarded.push_sync(request);
@@ -201,27 +215,42 @@ impl Clients {
 
     /// Observes a transaction's result, whether or not clients may see it.
     #[inline]
-    pub fn on_applied(&mut self, header: &TxnHeader, applied: &mut Applied, now: Now) {
+    pub fn on_applied(&mut self, entry: &TxnEntry, applied: &mut Applied, now: Now, out: &mut Outputs) {
+        let header = &entry.header;
         if self.sessions.has_local() {
             if applied.op == OpCode::CloseSession {
                 self.sessions.record_closed(header.session, now.monotonic);
             }
             self.local.on_applied(header, applied);
         }
+        if is_move_record(entry) && self.sessions.on_move_record(header.session, header.zxid) && self.is_suspended() {
+            self.sessions.close_moved(&[header.session], out);
+        }
     }
 
     /// Responds to the request or handshake that became this transaction, and ends a session that it closes.
     #[inline]
     pub fn respond(&mut self, now: Now, Proposed { prepared, origin }: Proposed, applied: Applied, out: &mut Outputs) {
-        let (origin, refused) = if self.role == Role::Learner {
-            let is_refused = applied.is_refused() || applied.op == OpCode::Error;
-            (self.forwarded.claim(&prepared.entry), is_refused.then_some(applied.error))
-        } else {
-            (origin, prepared.refused)
+        let recipient = match self.role {
+            Role::Learner => (self.forwarded.claim(&prepared.entry), refusal_of(&applied)),
+            _ => (origin, prepared.refused),
         };
-        let (session, mut reason) = (prepared.entry.header.session, CloseReason::SessionExpired);
+        self.send_response(now, &prepared.entry, recipient, applied, out);
+    }
+
+    #[inline]
+    pub(super) fn send_response(
+        &mut self,
+        now: Now,
+        entry: &TxnEntry,
+        (origin, refused): (Origin, Option<ErrorCode>),
+        applied: Applied,
+        out: &mut Outputs,
+    ) {
+        let (session, mut reason) = (entry.header.session, CloseReason::SessionExpired);
         match origin {
             Origin::Elsewhere | Origin::Learner(_) => {}
+            Origin::Handshake { .. } if is_move_record(entry) => self.on_own_move(session, entry.header.zxid, now, out),
             Origin::Handshake { conn, session, timeout, read_only } => {
                 let is_connected = self.sessions.session_of(conn) == Some(session);
                 if is_connected || self.is_primary() {
@@ -233,14 +262,35 @@ impl Clients {
             }
             Origin::Client { conn, xid, asked } => {
                 reason = CloseReason::SessionClosed;
-                send_reply(conn, xid, &prepared.entry, &applied, refused, out);
+                if !send_reply(conn, xid, entry, &applied, refused, out) {
+                    self.sessions.set_stale(conn);
+                }
+                self.on_responded(conn);
                 if let Some(asked) = asked {
                     asked.answered(session, applied, refused, &mut out.audited);
                 }
             }
         }
-        if let Txn::CloseSession { .. } = prepared.entry.txn {
+        if let Txn::CloseSession { .. } = entry.txn {
             self.sessions.end(session, reason, out);
         }
     }
+
+    pub fn respond_to_sync(&mut self, sync: &ClientSync, last_processed: Zxid, out: &mut Outputs) {
+        send_sync_reply(sync, last_processed, out);
+        self.on_responded(sync.request.conn);
+    }
+
+    #[inline]
+    fn on_responded(&mut self, conn: ConnId) {
+        if self.keeps_connections {
+            self.sessions.pop_unanswered(conn);
+        }
+    }
+}
+
+/// The error to respond with, for a transaction that another role prepared.
+#[inline]
+pub(super) fn refusal_of(applied: &Applied) -> Option<ErrorCode> {
+    (applied.is_refused() || applied.op == OpCode::Error).then_some(applied.error)
 }

@@ -1,12 +1,42 @@
 //! Session liveness and ownership: which connection or learner may act for each session, and when it expires.
 
 use super::closed::ClosedSessions;
+use crate::input::Submitted;
 use crate::output::{CloseReason, Outputs};
 use crate::session::tracker::Live;
 use crate::session::{ExpiryBuckets, Speaker, Tracker};
 use hashbrown::HashMap;
-use oxkeeper_types::{ConnId, ErrorCode, Millis, SessionId};
+use oxkeeper_tree::Tree;
+use oxkeeper_types::{ConnId, ErrorCode, Millis, SessionId, Zxid};
 use oxkeeper_zab::LinkId;
+use std::collections::VecDeque;
+
+/// An empty queue of unanswered requests frees its memory above this capacity.
+const QUEUE_CAPACITY_KEPT: usize = 256;
+
+#[derive(Debug)]
+struct Connection {
+    session: SessionId,
+    /// Move records up to this zxid are this connection's own, or older.
+    resumed_at: Zxid,
+    /// The session has a newer connection. As in ZooKeeper, this one stays open until it writes or the leader changes.
+    is_stale: bool,
+    /// Oldest first. Empty unless connections are kept when the leader is lost.
+    unanswered: VecDeque<Unanswered>,
+}
+
+impl Connection {
+    fn new(session: SessionId, resumed_at: Zxid) -> Connection {
+        Connection { session, resumed_at, is_stale: false, unanswered: VecDeque::new() }
+    }
+}
+
+#[derive(Debug)]
+pub(super) struct Unanswered {
+    pub request: Submitted,
+    /// It gets no transaction.
+    pub is_sync: bool,
+}
 
 /// A global session with a connection to this server.
 pub(crate) struct Connected {
@@ -18,8 +48,8 @@ pub(crate) struct Connected {
 #[derive(Debug)]
 pub(crate) struct Sessions {
     tick: Millis,
-    /// Each connection's session, from the handshake until it closes.
-    connections: HashMap<ConnId, SessionId, foldhash::fast::FixedState>,
+    /// From the handshake until the connection closes.
+    connections: HashMap<ConnId, Connection, foldhash::fast::FixedState>,
     /// On the primary, all global sessions. On a learner, those of its own connections, which do not expire here.
     global: Tracker,
     local: Tracker,
@@ -64,7 +94,7 @@ impl Sessions {
     }
 
     pub fn session_of(&self, conn: ConnId) -> Option<SessionId> {
-        self.connections.get(&conn).copied()
+        self.connections.get(&conn).map(|connection| connection.session)
     }
 
     /// A global session that is not closing.
@@ -104,11 +134,11 @@ impl Sessions {
 
     /// Associates a connection with a session whose creation has yet to commit.
     pub(super) fn reserve(&mut self, conn: ConnId, session: SessionId) {
-        self.connections.insert(conn, session);
+        self.connections.insert(conn, Connection::new(session, Zxid::ZERO));
     }
 
     pub(super) fn open_local(&mut self, conn: ConnId, session: SessionId, timeout: Millis, now: Millis) {
-        self.connections.insert(conn, session);
+        self.connections.insert(conn, Connection::new(session, Zxid::ZERO));
         self.local.track(session, timeout, Some(Speaker::Conn(conn)), now);
     }
 
@@ -117,10 +147,35 @@ impl Sessions {
         self.global.track(session, timeout, owner, now);
     }
 
+    /// On the leader: gives a learner those of its listed sessions that have no owner, or whose owner's link `is_gone`.
+    pub fn claim(
+        &mut self,
+        link: LinkId,
+        listed: &[(SessionId, Millis)],
+        now: Millis,
+        is_gone: impl Fn(LinkId) -> bool,
+    ) {
+        for &(session, timeout) in listed {
+            match self.open(session).map(|live| live.speaker) {
+                Some(Some(Speaker::Learner(owner))) if !is_gone(owner) => {}
+                Some(None | Some(Speaker::Learner(_))) => {
+                    self.assign(session, timeout, Some(Speaker::Learner(link)), now)
+                }
+                _ => {}
+            }
+        }
+    }
+
     /// Makes `conn` the session's owner, and closes the previous connection.
-    pub(super) fn attach(&mut self, conn: ConnId, session: SessionId, timeout: Millis, now: Millis, out: &mut Outputs) {
+    pub(super) fn attach(
+        &mut self,
+        Connected { session, conn, timeout }: Connected,
+        resumed_at: Zxid,
+        now: Millis,
+        out: &mut Outputs,
+    ) {
         self.supersede(session, conn, out);
-        self.connections.insert(conn, session);
+        self.connections.insert(conn, Connection::new(session, resumed_at));
         self.tracker_of(session).track(session, timeout, Some(Speaker::Conn(conn)), now);
     }
 
@@ -140,6 +195,24 @@ impl Sessions {
         }
     }
 
+    /// Sees the move record `zxid`. Returns true if it makes a connection stale.
+    pub(super) fn on_move_record(&mut self, session: SessionId, zxid: Zxid) -> bool {
+        let conn = self.global.get(session).and_then(Live::conn);
+        let older = conn.and_then(|conn| self.connections.get_mut(&conn)).filter(|old| old.resumed_at < zxid);
+        older.map(|old| old.is_stale = true).is_some()
+    }
+
+    pub(super) fn set_stale(&mut self, conn: ConnId) {
+        self.connections.entry(conn).and_modify(|connection| connection.is_stale = true);
+    }
+
+    pub(super) fn close_stale(&mut self, out: &mut Outputs) {
+        let stale = self.connections.iter().filter(|(_, connection)| connection.is_stale);
+        let mut stale: Vec<_> = stale.map(|(conn, connection)| (*conn, connection.session)).collect();
+        stale.sort_unstable();
+        stale.into_iter().for_each(|(conn, session)| self.evict(session, conn, out));
+    }
+
     fn evict(&mut self, session: SessionId, conn: ConnId, out: &mut Outputs) {
         self.connections.remove(&conn);
         self.tracker_of(session).disconnected(session, conn);
@@ -154,7 +227,7 @@ impl Sessions {
     }
 
     pub(super) fn disconnected(&mut self, conn: ConnId) {
-        if let Some(session) = self.connections.remove(&conn) {
+        if let Some(Connection { session, .. }) = self.connections.remove(&conn) {
             self.tracker_of(session).disconnected(session, conn);
         }
     }
@@ -201,8 +274,63 @@ impl Sessions {
         self.local.next_deadline()
     }
 
+    #[inline]
+    pub(super) fn push_unanswered(&mut self, unanswered: Unanswered) {
+        if let Some(connection) = self.connections.get_mut(&unanswered.request.conn) {
+            connection.unanswered.push_back(unanswered);
+        }
+    }
+
+    /// Forgets the connection's oldest request, which has its response.
+    #[inline]
+    pub(super) fn pop_unanswered(&mut self, conn: ConnId) {
+        let Some(Connection { unanswered, .. }) = self.connections.get_mut(&conn) else { return };
+        unanswered.pop_front();
+        if unanswered.is_empty() {
+            unanswered.shrink_to(QUEUE_CAPACITY_KEPT);
+        }
+    }
+
+    /// Removes the connection's oldest request if it is a sync.
+    pub(super) fn pop_unanswered_sync(&mut self, conn: ConnId) -> Option<Submitted> {
+        let unanswered = &mut self.connections.get_mut(&conn)?.unanswered;
+        unanswered.front().filter(|oldest| oldest.is_sync)?;
+        unanswered.pop_front().map(|sync| sync.request)
+    }
+
+    /// By connection, and oldest first within each.
+    pub(super) fn take_unanswered(&mut self) -> Vec<Submitted> {
+        let all = self.connections.values_mut().flat_map(|connection| connection.unanswered.drain(..));
+        let mut requests: Vec<_> = all.map(|unanswered| unanswered.request).collect();
+        requests.sort_by_key(|request| request.conn);
+        requests
+    }
+
+    pub(super) fn unanswered_bytes(&self) -> usize {
+        let all = self.connections.values().flat_map(|connection| &connection.unanswered);
+        all.map(|unanswered| unanswered.request.body.len()).sum()
+    }
+
+    /// Undoes the closes and upgrades of local sessions that were in flight, because their requests are replayed.
+    pub(super) fn rewind_local(&mut self, tree: &Tree, now: Millis) {
+        for (&conn, &Connection { session, .. }) in self.connections.iter().filter(|_| self.has_local) {
+            let is_lost_upgrade = !tree.sessions().contains(session);
+            let upgraded = is_lost_upgrade.then(|| self.global.remove(session)).flatten();
+            if let Some(live) = upgraded.or_else(|| self.local.get(session).filter(|live| live.closing).copied()) {
+                self.local.track(session, live.timeout, Some(Speaker::Conn(conn)), now);
+            }
+        }
+    }
+
+    /// The session timeout of each established connection.
+    pub(super) fn timeouts(&self) -> impl Iterator<Item = (ConnId, Millis)> {
+        self.connections.iter().filter_map(|(&conn, &Connection { session, .. })| {
+            Some((conn, self.global.get(session).or_else(|| self.local.get(session))?.timeout))
+        })
+    }
+
     pub fn connected(&self) -> Vec<Connected> {
-        let connected = |(&conn, &session)| {
+        let connected = |(&conn, &Connection { session, .. })| {
             let live = self.global.get(session).filter(|live| live.conn() == Some(conn))?;
             Some(Connected { session, conn, timeout: live.timeout })
         };

@@ -1,6 +1,7 @@
 //! [`Clients`] alone: a follower without Zab, a log or a leader.
 
 use super::*;
+use crate::failover::MOVE_XID;
 use crate::output::{Effects, PeerOutput};
 use crate::pipeline::flight::Proposed;
 use crate::pipeline::prep::Prepared;
@@ -24,7 +25,8 @@ impl Follower {
     /// Serves `SESSION` on connection 1.
     fn new() -> Follower {
         let (tree, now) = (Tree::new(TreeOptions::default()), Now::default());
-        let clients = Clients::new(&Options::default(), SessionPasswords::default(), false, &tree, now);
+        let mut clients = Clients::new(&Options::default(), SessionPasswords::default(), false, &tree, now);
+        clients.keep_connections();
         let mut follower = Follower { clients, tree, now };
         follower.enter(FOLLOWING);
         follower.connect(1);
@@ -62,7 +64,7 @@ impl Follower {
     }
 
     fn revalidated(&mut self, is_valid: bool) -> Vec<String> {
-        self.run(|clients, cx| clients.on_revalidated(cx, SESSION, is_valid))
+        self.run(|clients, cx| clients.on_revalidated(cx, SESSION, is_valid, cx.tree.last_processed()))
     }
 
     fn submit(&mut self, conn: u64, xid: i32) -> Vec<String> {
@@ -72,11 +74,42 @@ impl Follower {
     /// Commits an error transaction for the session's request `cxid`.
     fn commit(&mut self, cxid: i32) -> Vec<String> {
         let header = TxnHeader { session: SESSION, cxid, zxid: Zxid(self.tree.last_processed().0 + 1), time: 0 };
-        let prepared = Prepared::refusal(header, ErrorCode::NoNode);
-        let applied = self.tree.apply(&prepared.entry, &mut Vec::new());
+        let code = if cxid == MOVE_XID.0 { ErrorCode::SessionMoved } else { ErrorCode::NoNode };
+        let proposed = Proposed { prepared: Prepared::refusal(header, code), origin: Origin::Elsewhere };
+        let mut applied = self.tree.apply(&proposed.prepared.entry, &mut Vec::new());
         self.run(|clients, cx| {
-            clients.respond(cx.now, Proposed { prepared, origin: Origin::Elsewhere }, applied, cx.out)
+            clients.on_applied(&proposed.prepared.entry, &mut applied, cx.now, cx.out);
+            match clients.is_suspended() {
+                true => clients.defer(Deferred { proposed, applied, changes: Vec::new() }),
+                false => clients.respond(cx.now, proposed, applied, cx.out),
+            }
         })
+    }
+
+    fn suspend(&mut self) -> Vec<String> {
+        self.run(|clients, cx| {
+            clients.suspend(cx, std::iter::empty());
+            clients.on_role(cx, RoleChange::Looking);
+        })
+    }
+
+    fn resume(&mut self) -> Vec<String> {
+        self.run(|clients, cx| {
+            for deferred in clients.take_deferred() {
+                clients.respond_deferred(cx.now, deferred, cx.out);
+            }
+            clients.resume(cx);
+        })
+    }
+
+    fn released(&mut self) -> Vec<String> {
+        let describe = |input| match input {
+            Input::Submit(request) => format!("submit {}", request.xid.0),
+            Input::Connect { conn, .. } => format!("connect {}", conn.0),
+            Input::Disconnected { conn } => format!("disconnected {}", conn.0),
+            other => panic!("{other:?}"),
+        };
+        self.clients.take_released().into_iter().map(describe).collect()
     }
 
     fn is_held(&mut self, input: Input) -> bool {
@@ -139,37 +172,116 @@ fn election_closes_connections_and_forgets_forwarded_requests() {
 }
 
 #[test]
-fn hold_keeps_connections_and_releases_inputs_in_order() {
+fn pause_releases_inputs_in_order() {
     let mut follower = Follower::new();
-    follower.clients.set_holding(true);
+    follower.clients.set_paused(true);
     assert!(follower.is_held(Input::Submit(write(1, 1))) && !follower.is_held(Input::Tick));
-    assert!(follower.enter(RoleChange::Looking).is_empty() && follower.clients.take_released().is_empty());
-    assert_eq!(follower.enter(FOLLOWING), ["serve Follower"]);
-    follower.clients.set_holding(false);
+    assert!(follower.clients.take_released().is_empty());
+    follower.clients.set_paused(false);
     assert!(follower.is_held(Input::Disconnected { conn: ConnId(1) }), "it must not overtake the held write");
-    let released = Vec::from(follower.clients.take_released());
-    assert!(matches!(released[..], [Input::Submit(_), Input::Disconnected { .. }]), "{released:?}");
-    assert_eq!(follower.submit(1, 1), ["forward 1"]);
+    assert_eq!(follower.released(), ["submit 1", "disconnected 1"]);
 }
 
 #[test]
-fn discarding_held_inputs_closes_their_handshakes() {
+fn suspension_defers_responses_and_replays_the_rest_in_order() {
     let mut follower = Follower::new();
-    follower.clients.set_holding(true);
-    assert!(follower.is_held(Input::Connect { conn: ConnId(2), request: resume() }));
-    assert_eq!(follower.run(|clients, cx| clients.discard_held(cx.out)), ["close 2 NotServing"]);
-    assert!(follower.clients.held().is_empty());
+    (1..=3).for_each(|xid| drop(follower.submit(1, xid)));
+    assert_eq!(follower.suspend(), ["serve Looking"]);
+    assert!(follower.is_held(Input::Submit(write(1, 4))));
+    assert!(follower.commit(1).is_empty() && follower.enter(FOLLOWING).is_empty());
+    assert_eq!(follower.resume(), ["respond 1", "serve Follower"]);
+    assert_eq!(follower.released(), ["submit 2", "submit 3", "submit 4"]);
 }
 
 #[test]
-fn new_leader_keeps_held_sessions_and_expires_them_only_after_the_hold() {
+fn sync_before_a_committed_write_gets_its_response_first() {
     let mut follower = Follower::new();
-    follower.clients.set_holding(true);
-    follower.enter(RoleChange::Looking);
+    for (xid, op) in [(1, OpCode::Sync), (2, OpCode::Delete), (3, OpCode::Sync)] {
+        follower.run(|clients, cx| clients.on_request(cx, Submitted { op, ..write(1, xid) }, false, UPSTREAM));
+    }
+    follower.suspend();
+    follower.commit(2);
+    follower.enter(FOLLOWING);
+    assert_eq!(follower.resume(), ["respond 1", "respond 1", "serve Follower"]);
+    assert_eq!(follower.released(), ["submit 3"]);
+}
+
+#[test]
+fn truncated_write_is_replayed_unless_clients_may_have_seen_it() {
+    let mut follower = Follower::new();
+    follower.commit(9);
+    follower.submit(1, 1);
+    follower.suspend();
+    follower.commit(1);
+    assert!(follower.clients.truncate(Zxid(1)));
+    assert!(!follower.clients.truncate(Zxid(0)));
+    follower.enter(FOLLOWING);
+    assert_eq!(follower.resume(), ["serve Follower"]);
+    assert_eq!(follower.released(), ["submit 1"]);
+}
+
+#[test]
+fn moved_session_loses_its_connection_and_its_write_in_a_suspension() {
+    for is_moved_first in [true, false] {
+        let mut follower = Follower::new();
+        follower.submit(1, 1);
+        let outputs = match is_moved_first {
+            true => [follower.commit(MOVE_XID.0), follower.suspend()].concat(),
+            false => [follower.suspend(), follower.commit(MOVE_XID.0)].concat(),
+        };
+        assert!(outputs.contains(&"close 1 SessionMoved".to_owned()), "{outputs:?}");
+        follower.enter(FOLLOWING);
+        follower.resume();
+        assert!(follower.released().is_empty());
+    }
+}
+
+#[test]
+fn own_move_record_does_not_make_a_connection_stale() {
+    let mut follower = Follower::new();
+    follower.connect(2);
+    follower.run(|clients, cx| clients.on_revalidated(cx, SESSION, true, Zxid(1)));
+    follower.commit(MOVE_XID.0);
+    assert_eq!(follower.suspend(), ["serve Looking"]);
+}
+
+#[test]
+fn handshake_in_flight_is_replayed_or_closed() {
+    let mut follower = Follower::new();
+    follower.connect(2);
+    follower.suspend();
+    follower.enter(FOLLOWING);
+    follower.resume();
+    assert_eq!(follower.released(), ["connect 2"]);
+    follower.connect(2);
+    follower.suspend();
+    assert!(follower.is_held(Input::Connect { conn: ConnId(3), request: resume() }));
+    let outputs = follower.run(|clients, cx| clients.disconnect_all(cx.out));
+    assert_eq!(outputs, ["close 2 NotServing", "close 3 NotServing", "serve Looking"]);
+    assert!(follower.released().is_empty());
+}
+
+#[test]
+fn suspended_connection_closes_after_a_quarter_of_its_timeout() {
+    let mut follower = Follower::new();
+    follower.suspend();
+    assert_eq!(follower.clients.next_deadline(), Some(Millis(2250)));
+    follower.now.monotonic = Millis(2249);
+    assert!(follower.run(Clients::expire).is_empty());
+    follower.now.monotonic = Millis(2250);
+    assert_eq!(follower.run(Clients::expire), ["close 1 NotServing"]);
+}
+
+#[test]
+fn new_leader_keeps_held_sessions_and_expires_them_only_after_the_pause() {
+    let mut follower = Follower::new();
+    follower.clients.set_paused(true);
+    follower.suspend();
     follower.enter(RoleChange::Leading { epoch: Epoch(2) });
+    assert_eq!(follower.resume(), ["serve Leader"]);
     assert_eq!(follower.clients.sessions_mut().check(SESSION, ConnId(1)), Ok(()));
     follower.now.monotonic = Millis(60_000);
     follower.run(|clients, cx| assert_eq!((clients.next_deadline(), clients.expire(cx)), (None, vec![])));
-    follower.clients.set_holding(false);
+    follower.clients.set_paused(false);
     follower.run(|clients, cx| assert_eq!(clients.expire(cx), [SESSION]));
 }

@@ -4,6 +4,7 @@
 use super::prep::Prepared;
 use crate::audit::Asked;
 use crate::input::Submitted;
+use oxkeeper_proto::quorum::{Packet, Revalidate};
 use oxkeeper_types::{ConnId, ErrorCode, Millis, SessionId, Xid, Zxid};
 use oxkeeper_zab::LinkId;
 use std::collections::VecDeque;
@@ -36,6 +37,14 @@ pub struct ClientSync {
     pub refused: Option<ErrorCode>,
 }
 
+impl ClientSync {
+    /// A sync that the leader has confirmed. Any other request was forwarded as a sync because the disks are full.
+    pub(crate) fn answered(request: Submitted) -> ClientSync {
+        let refused = (request.op != oxkeeper_types::OpCode::Sync).then_some(crate::space::DISK_FULL);
+        ClientSync { request, refused }
+    }
+}
+
 /// A client's or a learner's sync. It waits for the transactions through `after`, and for confirmation round `confirm`.
 #[derive(Debug)]
 struct WaitingSync<T> {
@@ -57,8 +66,8 @@ pub struct Flight {
     txns: VecDeque<Proposed>,
     /// Those of this server's clients, which get their response during apply.
     syncs: VecDeque<WaitingSync<ClientSync>>,
-    /// On the leader only; see [`Flight::pop_learner_sync`].
-    learner_syncs: VecDeque<WaitingSync<LinkId>>,
+    /// On the leader only; see [`Flight::pop_learner_response`].
+    learner_syncs: VecDeque<WaitingSync<(LinkId, Packet)>>,
     /// The zxid of the newest transaction pushed.
     last_prepared: Zxid,
     /// Transactions through this zxid may be applied: they are committed or, in an election, logged. Never decreases.
@@ -110,19 +119,23 @@ impl Flight {
     }
     /// Queues a client's sync after the committed transactions, once the leader has responded to it.
     pub fn push_answered_sync(&mut self, request: Submitted) {
-        // Any other request was forwarded as a sync because the disks are full.
-        let refused = (request.op != oxkeeper_types::OpCode::Sync).then_some(crate::space::DISK_FULL);
-        let sync = ClientSync { request, refused };
+        let sync = ClientSync::answered(request);
         self.syncs.push_back(WaitingSync { origin: sync, after: self.released, confirm: 0 });
     }
     /// Queues a learner's sync after all transactions in flight and confirmation round `confirm`.
     pub fn push_learner_sync(&mut self, link: LinkId, confirm: u64) {
-        self.learner_syncs.push_back(WaitingSync { origin: link, after: self.last_prepared, confirm });
+        let origin = (link, Packet::Sync { zxid: Zxid::ZERO });
+        self.learner_syncs.push_back(WaitingSync { origin, after: self.last_prepared, confirm });
     }
-    /// The next learner whose SYNC is due. `reached` is the zxid of the next or the last COMMIT sent. A SYNC follows
+    /// Queues the response to a REVALIDATE like a sync, after all transactions in flight.
+    pub(crate) fn push_revalidation(&mut self, link: LinkId, response: Revalidate) {
+        let origin = (link, Packet::Revalidate(response));
+        self.learner_syncs.push_back(WaitingSync { origin, after: self.last_prepared, confirm: 0 });
+    }
+    /// The next SYNC or REVALIDATE that is due. `reached` is the zxid of the next or the last COMMIT sent. A SYNC follows
     /// the COMMITs of all earlier proposals and precedes those of later ones, because ZooKeeper's learners match both
     /// to their requests by order.
-    pub fn pop_learner_sync(&mut self, reached: Zxid) -> Option<LinkId> {
+    pub(crate) fn pop_learner_response(&mut self, reached: Zxid) -> Option<(LinkId, Packet)> {
         let sync = self.learner_syncs.front()?;
         // A quorum acknowledged a later proposal after the sync arrived, which also confirms the leadership.
         let is_due = sync.after < reached || (sync.after <= self.released && sync.confirm <= self.confirmed);
@@ -138,6 +151,9 @@ impl Flight {
                 _ => None,
             }
         })
+    }
+    pub(crate) fn transactions(&self) -> impl Iterator<Item = &Proposed> {
+        self.txns.iter()
     }
     /// The disk (or the quorum) has everything through `zxid`.
     pub fn release(&mut self, zxid: Zxid) {

@@ -9,7 +9,7 @@ use oxkeeper_proto::txn::{Txn, TxnEntry};
 use oxkeeper_tree::Applied;
 use oxkeeper_types::{ConnId, ErrorCode, OpCode, Stat, Xid, Zxid};
 
-/// Responds to a write, or closes the connection if its session has moved.
+/// Responds to a write, or closes the connection and returns false if its session has moved.
 pub(crate) fn send_reply(
     conn: ConnId,
     xid: Xid,
@@ -17,14 +17,16 @@ pub(crate) fn send_reply(
     applied: &Applied,
     refused: Option<ErrorCode>,
     out: &mut Outputs,
-) {
+) -> bool {
     let moved = refused == Some(ErrorCode::SessionMoved)
         || applied.multi.iter().any(|part| part.error == ErrorCode::SessionMoved);
     if moved {
         // A response would suggest to the client that its old connection is still valid (ZOOKEEPER-710).
-        return out.close(conn, CloseReason::SessionMoved);
+        out.close(conn, CloseReason::SessionMoved);
+        return false;
     }
     out.send(conn, true, |b| write_reply(xid, txn, applied, refused, b));
+    true
 }
 
 /// The response echoes the request's path without validating it.

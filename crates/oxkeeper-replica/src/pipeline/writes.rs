@@ -95,6 +95,21 @@ impl Writes {
         applied
     }
 
+    /// The changes of the last applied transaction, for [`Writes::trigger_deferred`].
+    pub fn take_changes(&mut self) -> Vec<Change> {
+        std::mem::take(&mut self.changes)
+    }
+
+    pub fn trigger_deferred(
+        &mut self,
+        changes: &[Change],
+        watches: &mut WatchTable,
+        options: &Options,
+        out: &mut Outputs,
+    ) {
+        self.counters.watch_events += watches.trigger(options, changes, out);
+    }
+
     /// Fires the watches of the last applied transaction.
     #[inline]
     pub fn trigger(&mut self, watches: &mut WatchTable, options: &Options, out: &mut Outputs) {

@@ -1,8 +1,9 @@
 //! The old leader's record of one transfer: it validates the target, tracks the learners and decides when a phase ends.
 
-use super::message::{Message, SESSIONS_PER_MESSAGE};
 use super::{TransferError, TransferGoal};
 use crate::clients::Clients;
+use crate::consensus::Consensus;
+use crate::extension::{Message, SESSIONS_PER_MESSAGE, TRANSFER};
 use crate::output::Outputs;
 use crate::session::Speaker;
 use oxkeeper_types::{Millis, ServerId, SessionId, Zxid};
@@ -34,18 +35,19 @@ struct Progress {
 }
 
 impl Attempt {
-    /// Validates the goal and probes the `capable` learners.
+    /// Validates the goal and probes the learners that support transfers.
     pub fn start(
         number: i64,
         (goal, requester): (TransferGoal, Option<LinkId>),
-        capable: &BTreeSet<LinkId>,
         deadline: Millis,
-        zab: &Zab,
+        consensus: &Consensus,
         out: &mut Outputs,
     ) -> Result<Attempt, TransferError> {
         let target = if let TransferGoal::Server(target) = goal { Some(target) } else { None };
-        let synced = capable.iter().filter(|link| zab.learner_of(**link).is_some());
-        let learners = synced.map(|link| (*link, Progress::default())).collect();
+        let zab = consensus.zab();
+        let synced = zab.report().learners.into_iter().filter(|learner| zab.learner_of(learner.link).is_some());
+        let capable = synced.map(|learner| learner.link).filter(|link| consensus.supports(*link, TRANSFER));
+        let learners = capable.map(|link| (link, Progress::default())).collect();
         let attempt = Attempt { number, goal, target, requester, probed_at: zab.last_logged(), learners, deadline };
         let (me, capable) = attempt.validate(zab)?;
         if !capable.iter().any(|learner| attempt.can_lead(zab, learner)) || !attempt.has_quorum(zab, me, &capable) {

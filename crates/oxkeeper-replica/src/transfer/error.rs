@@ -25,7 +25,7 @@ pub enum TransferError {
 
 impl TransferError {
     /// Decodes the errors that a leader sends.
-    pub(super) fn from_number(number: i64) -> TransferError {
+    pub(crate) fn from_number(number: i64) -> TransferError {
         use TransferError::*;
         [
             UnknownServer,

@@ -1,21 +1,19 @@
 //! One server's state machine for leader transfers. It only reads Zab's state; its owner performs the [`Action`]s.
 
 use super::attempt::Attempt;
-use super::message::{CAPABILITY, Message, SESSIONS_PER_MESSAGE, is_transfer_packet};
 use super::{TransferError, TransferEvent, TransferGoal, TransferResult, command};
 use crate::clients::Clients;
 use crate::consensus::Consensus;
+use crate::extension::{Message, TRANSFER, is_transfer_packet, send_sessions};
 use crate::input::{Input, Now, Submitted};
 use crate::output::Outputs;
 use crate::service::Service;
-use crate::session::Speaker;
 use crate::step::Step;
-use oxkeeper_proto::quorum::{Forwarded, Packet};
-use oxkeeper_types::{Epoch, Millis, ServerId, SessionId, Zxid};
+use oxkeeper_proto::quorum::Packet;
+use oxkeeper_types::{Millis, ServerId, SessionId, Zxid};
 use oxkeeper_zab::{LinkId, Zab, ZabOptions};
-use std::collections::BTreeSet;
 
-/// The longest that probing or draining takes. Switching may take twice as long.
+/// The longest that probing, draining or reaching the target takes.
 const PHASE_TIME_MAX: Millis = Millis(1000);
 /// The longest wait for a result. It covers all phases, and an election if the transfer falls back to one.
 const WAIT_MAX: Millis = Millis(10_000);
@@ -23,15 +21,19 @@ const WAIT_MAX: Millis = Millis(10_000);
 #[derive(Debug)]
 pub(crate) enum Action {
     /// Join this leader without an election.
-    Switch(ServerId),
+    Switch {
+        leader: ServerId,
+        is_drained: bool,
+    },
     AbandonSwitch,
     /// Leave the ensemble for good.
     Retire,
     /// Pass the observers' held requests on to the leader, which commits them or cancels the transfer at its own limit.
     RelayHeld,
-    /// Close the link of a peer that has violated the protocol.
-    Reject(LinkId, String),
 }
+
+/// The sender was in no position to send the message.
+pub(crate) struct Unexpected;
 
 #[derive(Debug, Default)]
 enum Phase {
@@ -43,8 +45,8 @@ enum Phase {
     Draining(Attempt),
     /// A learner holds writes. `reported` is the zxid of its last `Drained` message.
     Paused { attempt: i64, reported: Option<Zxid> },
-    /// Discovery and synchronisation are in progress. Connections survive only if they establish `epoch`.
-    Switching { epoch: Epoch, deadline: Millis, has_left_role: bool },
+    /// The old role is over, and the connections are held. `outcome` is reported if they survive.
+    Switching { abandon_at: Option<Millis>, outcome: TransferEvent },
 }
 
 /// A request to this server that waits for the transfer's result.
@@ -62,8 +64,6 @@ pub(crate) struct Transfer {
     /// Changed through `set_phase`, except between the two phases that do not pause.
     phase: Phase,
     phase_time: Millis,
-    /// Links whose peer understands transfer messages.
-    capable: BTreeSet<LinkId>,
     waiter: Option<Waiter>,
     attempts: i64,
     /// Set when something has happened since the last tick.
@@ -71,7 +71,6 @@ pub(crate) struct Transfer {
 }
 
 impl Transfer {
-    /// A switching server serves reads without a leader, so it must give up within `syncLimit` like any learner.
     pub fn new(options: &ZabOptions) -> Transfer {
         let sync_time = options.tick.0 * i64::from(options.sync_limit);
         Transfer { phase_time: PHASE_TIME_MAX.min(Millis(sync_time / 2)), ..Transfer::default() }
@@ -84,16 +83,19 @@ impl Transfer {
     /// Starts or ends the hold on clients accordingly. Returns the previous phase.
     fn set_phase(&mut self, phase: Phase, clients: &mut Clients) -> Phase {
         let previous = std::mem::replace(&mut self.phase, phase);
-        clients.set_holding(self.is_paused());
+        clients.set_paused(self.is_paused());
         previous
     }
 
     #[inline]
     pub fn is_active(&self, clients: &Clients) -> bool {
-        !matches!(self.phase, Phase::Idle) || !clients.held().is_empty() || self.waiter.is_some()
+        !matches!(self.phase, Phase::Idle)
+            || clients.is_holding()
+            || !clients.held().is_empty()
+            || self.waiter.is_some()
     }
 
-    /// Requests a tick, if a transfer is in progress.
+    /// Requests a tick, if a transfer or a hold is in progress.
     pub fn wake(&mut self, now: Now, clients: &Clients) {
         self.due = self.is_active(clients).then_some(now.monotonic);
     }
@@ -101,7 +103,7 @@ impl Transfer {
     pub fn next_deadline(&self) -> Option<Millis> {
         let phase = match &self.phase {
             Phase::Probing(attempt) | Phase::Draining(attempt) => Some(attempt.deadline()),
-            Phase::Switching { deadline, .. } => Some(*deadline),
+            Phase::Switching { abandon_at, .. } => *abandon_at,
             Phase::Idle | Phase::Paused { .. } => None,
         };
         [self.due, phase, self.waiter.as_ref().map(|waiter| waiter.deadline)].into_iter().flatten().min()
@@ -133,7 +135,7 @@ impl Transfer {
             Phase::Draining(attempt) => attempt.holds(*link),
             Phase::Paused { .. } => true,
             // A master resumes on a message but replays on the next tick. Nothing may overtake in between.
-            Phase::Idle => zab.is_observer_master() && !clients.held().is_empty(),
+            Phase::Idle => zab.is_observer_master() && clients.held().has_learner_packets(),
             Phase::Probing(_) | Phase::Switching { .. } => false,
         };
         is_holding && matches!(packet, Packet::Request { .. } | Packet::Revalidate(_)) && !is_transfer_packet(packet)
@@ -155,8 +157,8 @@ impl Transfer {
             _ if self.waiter.is_some() || self.is_paused() => Err(TransferError::InProgress),
             _ if !consensus.is_synced() => Err(TransferError::NoLeader),
             (TransferGoal::Server(target), _) if zab.report().leader == Some(target) => return Some(Ok(target)),
-            (_, None) => self.begin(now, zab, goal, None, out),
-            (TransferGoal::Server(target), Some(link)) if self.capable.contains(&link) => {
+            (_, None) => self.begin(now, consensus, goal, None, out),
+            (TransferGoal::Server(target), Some(link)) if consensus.supports(link, TRANSFER) => {
                 Message::Request { target }.send(link, out);
                 Ok(())
             }
@@ -188,11 +190,10 @@ impl Transfer {
                 self.report_drained(cx, consensus.zab(), service);
                 service.clients.held().is_overloaded().then_some(Action::RelayHeld)
             }
-            Phase::Switching { deadline, .. } if cx.now.monotonic >= deadline => {
-                self.abort(cx, &mut service.clients);
-                Some(Action::AbandonSwitch)
+            Phase::Switching { ref mut abandon_at, .. } => {
+                abandon_at.take_if(|at| cx.now.monotonic >= *at).map(|_| Action::AbandonSwitch)
             }
-            Phase::Idle | Phase::Switching { .. } => None,
+            Phase::Idle => None,
         }
     }
 
@@ -210,42 +211,24 @@ impl Transfer {
 
     // Messages
 
-    pub fn on_handshake(&mut self, zab: &Zab, link: LinkId, protocol_version: i32) {
-        self.capable.retain(|link| zab.has_link(*link));
-        if protocol_version & CAPABILITY != 0 {
-            self.capable.insert(link);
-        }
-    }
-
-    /// Whether the packet is for [`Transfer::on_message`].
-    #[inline]
-    pub fn accepts(&self, link: LinkId, packet: &Packet) -> bool {
-        is_transfer_packet(packet) && self.capable.contains(&link)
-    }
-
     pub fn on_message(
         &mut self,
         cx: &mut Step,
         consensus: &Consensus,
         service: &mut Service,
         link: LinkId,
-        request: &Forwarded,
-    ) -> Option<Action> {
-        let reject = || {
-            let why = format!("malformed or unexpected leader transfer message of type {}", request.xid.0);
-            Some(Action::Reject(link, why))
-        };
-        let Some(message) = Message::decode(request) else { return reject() };
+        message: Message,
+    ) -> Result<Option<Action>, Unexpected> {
         let (zab, clients) = (consensus.zab(), &mut service.clients);
         let (from_learner, from_leader) = (consensus.serves_learner(link), zab.leader_link() == Some(link));
         // The link is closed already, or a new membership is about to end this role.
         if !zab.has_link(link) || (from_leader && !consensus.is_synced()) {
-            return None;
+            return Ok(None);
         }
         let is_paused = from_leader && matches!(self.phase, Phase::Paused { .. });
         match message {
             Message::Request { target } if from_learner => {
-                if let Err(error) = self.begin(cx.now, zab, TransferGoal::Server(target), Some(link), cx.out) {
+                if let Err(error) = self.begin(cx.now, consensus, TransferGoal::Server(target), Some(link), cx.out) {
                     Message::Refused { target, error }.send(link, cx.out);
                 }
             }
@@ -264,10 +247,10 @@ impl Transfer {
             }
             Message::Resume if is_paused => self.resume(cx, clients, TransferEvent::Cancelled),
             Message::Moved(sessions) if is_paused => clients.sessions_mut().close_moved(&sessions, cx.out),
-            Message::Switch { target } if is_paused => return Some(self.switch(cx, zab, service, target)),
-            _ => return reject(),
+            Message::Switch { target } if is_paused => return Ok(Some(self.switch(cx, service, target))),
+            _ => return Err(Unexpected),
         }
-        None
+        Ok(None)
     }
 
     // The old leader
@@ -275,7 +258,7 @@ impl Transfer {
     pub fn begin(
         &mut self,
         now: Now,
-        zab: &Zab,
+        consensus: &Consensus,
         goal: TransferGoal,
         requester: Option<LinkId>,
         out: &mut Outputs,
@@ -285,7 +268,7 @@ impl Transfer {
         }
         self.attempts += 1;
         let deadline = now.monotonic + self.phase_time;
-        let attempt = Attempt::start(self.attempts, (goal, requester), &self.capable, deadline, zab, out)?;
+        let attempt = Attempt::start(self.attempts, (goal, requester), deadline, consensus, out)?;
         self.phase = Phase::Probing(attempt);
         Ok(())
     }
@@ -296,18 +279,12 @@ impl Transfer {
         }
     }
 
-    /// Before the switch, the list serves to find stale connections. After it, the new leader learns from it what
-    /// reconnecting clients would report: the owner and the negotiated timeout.
+    /// Before the switch, the list serves to find stale connections. After it, a leader that logs no moves learns the
+    /// sessions' owners and timeouts from it.
     fn on_connected(&mut self, now: Now, clients: &mut Clients, link: LinkId, connected: &[(SessionId, Millis)]) {
-        let sessions = clients.sessions_mut();
-        for &(session, timeout) in connected {
-            let Some(live) = sessions.open(session) else { continue };
-            if live.speaker.is_none() {
-                sessions.assign(session, timeout, Some(Speaker::Learner(link)), now.monotonic);
-            }
-            if let Phase::Draining(attempt) = &mut self.phase {
-                attempt.on_connected(link, session);
-            }
+        clients.sessions_mut().claim(link, connected, now.monotonic, |_| false);
+        if let Phase::Draining(attempt) = &mut self.phase {
+            connected.iter().for_each(|(session, _)| attempt.on_connected(link, *session));
         }
     }
 
@@ -340,7 +317,7 @@ impl Transfer {
             Ok((target, _)) => {
                 attempt.order_switch(target, clients, cx.out);
                 if attempt.goal() != TransferGoal::Shutdown {
-                    return Some(self.switch(cx, zab, service, target));
+                    return Some(self.switch(cx, service, target));
                 }
                 self.finish(cx, clients, TransferGoal::Shutdown, Ok(target));
                 return Some(Action::Retire);
@@ -360,46 +337,33 @@ impl Transfer {
         }
         let link = zab.leader_link().expect("losing the leader ends the pause");
         if reported.replace(applied).is_none() {
-            report_sessions(&service.clients, link, cx.out);
+            send_sessions(Message::Connected, &service.clients, link, cx.out);
         }
         Message::Drained { attempt: *attempt, applied }.send(link, cx.out);
     }
 
-    fn switch(&mut self, cx: &mut Step, zab: &Zab, service: &mut Service, target: ServerId) -> Action {
-        let epoch = Epoch(zab.report().current_epoch.0 + 1);
-        let deadline = cx.now.monotonic + Millis(2 * self.phase_time.0);
-        self.set_phase(Phase::Switching { epoch, deadline, has_left_role: false }, &mut service.clients);
-        if !is_drained(service) {
-            self.abort(cx, &mut service.clients);
-        }
-        service.clients.demote(cx);
-        Action::Switch(target)
+    fn switch(&mut self, cx: &mut Step, service: &mut Service, leader: ServerId) -> Action {
+        let (abandon_at, outcome) = (Some(cx.now.monotonic + self.phase_time), TransferEvent::Completed);
+        self.set_phase(Phase::Switching { abandon_at, outcome }, &mut service.clients);
+        Action::Switch { leader, is_drained: is_drained(service) }
     }
 
-    /// Sees each role change before the clients do. Their connections stay open only while the transfer remains paused.
-    pub fn on_role(&mut self, cx: &mut Step, consensus: &Consensus, service: &mut Service) {
-        let (zab, clients) = (consensus.zab(), &mut service.clients);
+    /// Sees each role change after `failover` has decided whether the connections stay open.
+    pub fn on_role(&mut self, cx: &mut Step, consensus: &Consensus, clients: &mut Clients) {
         self.finish(cx, clients, TransferGoal::Shutdown, Err(TransferError::Interrupted));
         if let Some(waiter) = &mut self.waiter {
             waiter.has_role_changed = true;
         }
-        match &mut self.phase {
-            Phase::Switching { has_left_role, .. } if !*has_left_role => *has_left_role = true,
-            _ if consensus.looking_since().is_some() => self.abort(cx, clients),
-            &mut Phase::Switching { epoch, .. } if consensus.is_synced() => {
-                // In a later epoch, the leader would not know of the sessions that moved in between.
-                let is_next_epoch = zab.report().epoch == Some(epoch);
-                let leader = zab.leader_link();
-                if !is_next_epoch || !leader.map_or(service.options.leader_serves, |link| self.capable.contains(&link))
-                {
-                    return self.abort(cx, clients);
-                }
-                self.resume(cx, clients, TransferEvent::Completed);
-                if let Some(link) = leader {
-                    report_sessions(clients, link, cx.out);
-                }
+        match self.phase {
+            Phase::Idle | Phase::Probing(_) => self.phase = Phase::Idle,
+            Phase::Draining(_) | Phase::Paused { .. } => {
+                self.phase = Phase::Switching { abandon_at: None, outcome: TransferEvent::Cancelled };
             }
-            _ => {}
+            Phase::Switching { outcome, .. } if consensus.is_synced() => self.resume(cx, clients, outcome),
+            Phase::Switching { .. } => {}
+        }
+        if !clients.is_suspended() {
+            self.on_disconnect(cx, clients);
         }
     }
 
@@ -408,24 +372,16 @@ impl Transfer {
         cx.signals.transfer_events.extend([outcome, TransferEvent::Resumed]);
     }
 
-    /// Falls back to the behaviour of an election: closes all client connections and discards their held requests.
-    pub fn abort(&mut self, cx: &mut Step, clients: &mut Clients) {
-        if self.is_paused() {
+    /// The connections are closed after all.
+    pub fn on_disconnect(&mut self, cx: &mut Step, clients: &mut Clients) {
+        if let Phase::Switching { .. } = self.phase {
             cx.signals.transfer_events.push(TransferEvent::Disconnected);
-            clients.disconnect_all(cx.out);
+            self.set_phase(Phase::Idle, clients);
         }
-        self.set_phase(Phase::Idle, clients);
-        clients.discard_held(cx.out);
     }
 }
 
 /// Whether every logged transaction is applied, and every request that is not held has its response.
 fn is_drained(service: &Service) -> bool {
     service.flight.is_empty() && !service.clients.awaits_leader()
-}
-
-fn report_sessions(clients: &Clients, leader: LinkId, out: &mut Outputs) {
-    for chunk in clients.sessions().connected().chunks(SESSIONS_PER_MESSAGE) {
-        Message::Connected(chunk.iter().map(|c| (c.session, c.timeout)).collect()).send(leader, out);
-    }
 }

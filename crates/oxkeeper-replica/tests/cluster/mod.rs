@@ -8,6 +8,7 @@ use oxkeeper_proto::jute::{Reader, Writer};
 use oxkeeper_proto::quorum::{LEARNER_PROTOCOL, LearnerInfo, Packet};
 use oxkeeper_replica::pipeline::route::{Route, route};
 use oxkeeper_replica::state::Caller;
+use oxkeeper_replica::transfer::is_transfer_packet;
 use oxkeeper_replica::{
     Control, Effects, Input, Mode, Now, Options, PeerOutput, Replica, Setup, Signals, State, Submitted, WatchTable,
 };
@@ -60,6 +61,8 @@ pub struct Cluster {
     pub options: Options,
     /// Local sessions on the next server that starts, with or without upgrading.
     pub local_sessions: Option<bool>,
+    /// `keepConnectionsOnLeaderLoss` on the next server that starts.
+    pub keep_connections: bool,
     /// Whether the next server that starts has `observerMasterPort`.
     pub observer_masters: bool,
     /// The membership in the configuration of the next server that starts.
@@ -102,6 +105,7 @@ impl Cluster {
             servers: BTreeMap::new(),
             options,
             local_sessions: None,
+            keep_connections: false,
             observer_masters: false,
             ensemble: ensemble(voters, observers),
             events: VecDeque::new(),
@@ -145,6 +149,7 @@ impl Cluster {
         setup.ensemble = Some((zab, durable));
         (setup.local_sessions, setup.local_session_upgrading) =
             (self.local_sessions.is_some(), self.local_sessions == Some(true));
+        setup.keep_connections = self.keep_connections;
         setup.zab_features.observer_master_bytes = self.observer_masters.then_some(0);
         let mut server = Server {
             replica: Replica::with_setup(setup, &state, self.now),
@@ -182,6 +187,13 @@ impl Cluster {
         }
         let broken: Vec<LinkId> = self.owners.iter().filter(|(_, owner)| **owner == id).map(|(l, _)| *l).collect();
         broken.into_iter().for_each(|link| self.break_link(link));
+    }
+
+    /// Resets the quorum connection between two servers.
+    pub fn cut(&mut self, at: i64, peer: i64) {
+        let link = self.link(at, peer);
+        self.break_link(link);
+        self.events.push_back((at, Event::Input(Input::Peer(ZabInput::LinkClosed { link }))));
     }
 
     fn break_link(&mut self, link: LinkId) {
@@ -286,6 +298,7 @@ impl Cluster {
     fn dispatch(&mut self, id: i64, Effects { io: mut out, signals, .. }: Effects) {
         let server = self.servers.get_mut(&id).expect("it runs");
         server.signals.transfer_events.extend(signals.transfer_events);
+        server.signals.failover_events.extend(signals.failover_events);
         server.signals.finished_commands.extend(signals.finished_commands);
         for delivery in &out.deliveries {
             if let Some(conn) = server.conns.get_mut(&delivery.conn) {
@@ -378,7 +391,8 @@ impl Cluster {
                 {
                     *protocol_version = LEARNER_PROTOCOL;
                 }
-                if let Some((other, there)) = self.links.get(&link) {
+                let is_withheld = self.legacy.contains(&id) && is_transfer_packet(&packet);
+                if let Some((other, there)) = self.links.get(&link).filter(|_| !is_withheld) {
                     self.sent.push((id, *other, packet.clone()));
                     if matches!(packet, Packet::Commit { .. } | Packet::Inform { .. }) {
                         self.told.push(*other);

@@ -117,12 +117,7 @@ fn losing_the_target_resumes_writes_before_the_switch_and_starts_an_election_aft
         transfer_until(&mut c, leader, operator, target, kind);
         write(&mut c, leader, conn, 1);
         c.kill(target);
-        if kind == PAUSE {
-            assert_eq!(responses(&mut c, leader, conn, 1), [(1, 1)]);
-        } else {
-            c.run_until("a new leader", |c| c.leader().is_some());
-            assert_eq!(c.got(leader, conn), [Got::Closed]);
-        }
+        assert_eq!(responses(&mut c, leader, conn, 1), [(1, if kind == PAUSE { 1 } else { 2 })]);
     }
 }
 
@@ -165,8 +160,8 @@ fn a_target_that_hangs_at_the_switch_is_replaced_within_sync_limit() {
     c.frozen = Some(target);
     let start = c.now.monotonic;
     c.run_until("a new leader", |c| c.leader().is_some());
-    assert!(c.now.monotonic - start < Millis(3000));
-    assert_eq!(c.got(leader, operator), [Got::Closed]);
+    assert!(c.now.monotonic - start < Millis(2000));
+    assert_eq!(responses(&mut c, leader, operator, 1).len(), 1, "the connection stays open");
 }
 
 /// Three voters, led by server 3, and the observers from server 4 on.

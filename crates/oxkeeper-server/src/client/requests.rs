@@ -49,6 +49,12 @@ impl Reading<'_> {
     }
 }
 
+/// Without a leader no request gets a response, so that no client trusts its session for longer than with ZooKeeper. The
+/// core closes or wakes the connection when the hold ends.
+fn is_held(port: &ClientPort) -> bool {
+    port.serving.role() == Mode::Looking
+}
+
 impl Connection {
     /// Processes messages from the front of `bytes` until one must wait. Returns the number of bytes consumed.
     pub(super) fn take_requests(
@@ -153,6 +159,9 @@ impl Connection {
         reading: &mut Reading<'s>,
         out: &mut Vec<u8>,
     ) -> Result<bool, End> {
+        if is_held(port) {
+            return Ok(false);
+        }
         if !self.touched {
             self.touched = true;
             scratch.touched.push(self.protocol.session());
@@ -216,8 +225,12 @@ impl Connection {
                 return Ok(false);
             }
             let (guard, drained) = port.serving.handover.read_after_drain(&self.link.outbox, out);
-            reading.state = Some(guard);
             self.absorb(port, drained)?;
+            // A hold may have begun meanwhile, and the tree may now have uncommitted transactions.
+            if is_held(port) {
+                return Ok(false);
+            }
+            reading.state = Some(guard);
         }
         Ok(true)
     }

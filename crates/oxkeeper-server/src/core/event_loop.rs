@@ -353,6 +353,10 @@ impl<R: CoreReplica + 'static> EventLoop<R> {
                 Control::Serve { mode } => {
                     self.share.serving.mode.set(mode);
                     self.share.metrics.core.proposals.reset();
+                    // Requests have waited in the connections that stayed open without a leader.
+                    if mode != Mode::Looking {
+                        links.iter().for_each(|(conn, link)| dirty[link.thread].push(*conn));
+                    }
                     continue;
                 }
                 Control::Snapshot { image, zxid } => {
@@ -393,6 +397,9 @@ impl<R: CoreReplica + 'static> Core for EventLoop<R> {
         }
         if self.share.queue.supervisor.is_halted() {
             return true;
+        }
+        for event in self.effects.signals.failover_events.drain(..) {
+            self.share.metrics.quorum.failovers.record(event);
         }
         self.share.queue.rounds.end(|(thread, conn)| self.dirty[thread].push(conn));
         self.wake_connections();

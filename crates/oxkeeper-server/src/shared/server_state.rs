@@ -107,6 +107,7 @@ impl SharedMode {
     pub(crate) fn has_synchronised(&self) -> bool {
         self.has_synchronised.load(Relaxed)
     }
+    #[inline]
     pub fn get(&self) -> Mode {
         let modes = [Mode::Standalone, Mode::Leader, Mode::Follower, Mode::Observer, Mode::ReadOnly, Mode::Looking];
         let stored = self.current.load(Relaxed);

@@ -91,6 +91,10 @@ impl Master {
         out.extend(self.observers.into_keys().map(|link| Output::CloseLink { link, why: LinkEnd::RoleOver }));
     }
 
+    pub fn has_link(&self, link: LinkId) -> bool {
+        self.observers.contains_key(&link)
+    }
+
     pub fn on_connected(&mut self, now: Millis, link: LinkId) {
         self.observers.insert(link, Observer { id: None, since: now, state: State::Connected });
     }

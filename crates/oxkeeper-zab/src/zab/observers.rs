@@ -22,6 +22,11 @@ impl Zab {
         self.master.as_ref().is_some_and(|master| master.is_synced(link))
     }
 
+    /// Whether `link` is an open connection from an observer to this follower.
+    pub fn has_observer_link(&self, link: LinkId) -> bool {
+        self.master.as_ref().is_some_and(|master| master.has_link(link))
+    }
+
     /// The server that a new learner connects to.
     pub(super) fn choose_source(&mut self, now: Millis, leader: ServerId, is_observer: bool) -> ServerId {
         let uses_masters = is_observer && self.observer_master_bytes.is_some();

@@ -67,6 +67,13 @@ pub(super) const METRICS: &[Metric] = &[
     .by("server")
     .only(Scope::Leader),
     metric(
+        "oxkeeper_leader_changes_total",
+        "Times that this server lost its leader or leadership: kept if its clients stayed connected, otherwise why not.",
+        Source::CounterSet(|s, emit| s.metrics.quorum.failovers.by_result(emit)),
+    )
+    .by("result")
+    .only(Scope::Ensemble),
+    metric(
         "oxkeeper_leader_transfers_total",
         "Leader transfers by their result on this server: completed, cancelled, disconnected or refused.",
         Source::CounterSet(|s, emit| s.metrics.quorum.transfers.by_result(emit)),

@@ -80,6 +80,7 @@ pub struct QuorumMetrics {
     /// The ID of the leader or observer master that was dialled last.
     pub(crate) dialled: AtomicI64,
     pub(crate) revalidations: AtomicU64,
+    pub(crate) failovers: super::failover::FailoverMetrics,
     pub(crate) transfers: super::transfers::TransferMetrics,
     pub(crate) abandoned_by_voter: AtomicU64,
     /// By server ID. The core refreshes it for each report.

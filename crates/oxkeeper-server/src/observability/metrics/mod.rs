@@ -2,6 +2,7 @@
 //!
 //! A counter that one thread owns is bumped without a locked instruction ([`bump`]).
 
+mod failover;
 pub(crate) mod groups;
 pub(crate) mod histogram;
 pub(crate) mod send_queue;

@@ -1,26 +1,39 @@
-//! Transfer messages on the quorum port, and the capability flag that keeps them from peers that would reject them.
+//! The messages of leader transfer and failover on the quorum port, and the capability flags that keep them from peers
+//! that would reject them.
 
-use super::TransferError;
+use crate::clients::Clients;
 use crate::output::Outputs;
+use crate::transfer::TransferError;
 use oxkeeper_proto::quorum::{Forwarded, Packet};
-use oxkeeper_types::{Millis, ServerId, SessionId, Xid, Zxid};
+use oxkeeper_types::{Epoch, Millis, ServerId, SessionId, Xid, Zxid};
 use oxkeeper_zab::LinkId;
 use std::sync::Arc;
 
-/// A bit of the handshake's protocol version. ZooKeeper only checks that the version is at least 0x10000.
-pub(crate) const CAPABILITY: i32 = 1;
+/// Bits of the handshake's protocol version. ZooKeeper only checks that the version is at least 0x10000.
+pub(crate) const TRANSFER: i32 = 0x1;
+pub(crate) const FAILOVER: i32 = 0x2;
 /// The op of a REQUEST packet that carries a [`Message`]. The xid is its type, and the body a list of longs.
 const OP: i32 = 0x4f58_0001;
 /// Keeps a message below 1 KiB, whatever the peer's `jute.maxbuffer`.
-pub(super) const SESSIONS_PER_MESSAGE: usize = 60;
+pub(crate) const SESSIONS_PER_MESSAGE: usize = 60;
 
-/// Whether the packet belongs to a leader transfer.
+/// Sessions with their negotiated timeouts.
+pub(crate) type SessionList = Vec<(SessionId, Millis)>;
+
+/// Whether the packet belongs to a leader transfer or a failover.
 pub fn is_transfer_packet(packet: &Packet) -> bool {
     matches!(packet, Packet::Request { request, .. } if request.op == OP)
 }
 
+/// Lists the global sessions that are connected to this server.
+pub(crate) fn send_sessions(message: fn(SessionList) -> Message, clients: &Clients, link: LinkId, out: &mut Outputs) {
+    for chunk in clients.sessions().connected().chunks(SESSIONS_PER_MESSAGE) {
+        message(chunk.iter().map(|c| (c.session, c.timeout)).collect()).send(link, out);
+    }
+}
+
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) enum Message {
+pub(crate) enum Message {
     // From a learner.
     Request {
         target: ServerId,
@@ -28,13 +41,19 @@ pub(super) enum Message {
     Alive {
         attempt: i64,
     },
-    /// The sessions connected to the learner, with their negotiated timeouts.
-    Connected(Vec<(SessionId, Millis)>),
+    /// The sessions connected to the learner.
+    Connected(SessionList),
+    /// The same after a hold, when the learner has closed the connections that the history shows to be stale.
+    Claim(SessionList),
     Drained {
         attempt: i64,
         applied: Zxid,
     },
     // From the leader.
+    /// The leader logs session moves. So did the leaders of all established epochs after `after`.
+    LogsMoves {
+        after: Epoch,
+    },
     Refused {
         target: ServerId,
         error: TransferError,
@@ -56,10 +75,11 @@ pub(super) enum Message {
 
 impl Message {
     pub fn send(self, link: LinkId, out: &mut Outputs) {
+        let flatten = |sessions: SessionList| sessions.iter().flat_map(|(id, timeout)| [id.0, timeout.0]).collect();
         let (kind, fields) = match self {
             Message::Request { target } => (1, vec![target.0]),
             Message::Alive { attempt } => (2, vec![attempt]),
-            Message::Connected(sessions) => (3, sessions.iter().flat_map(|(id, timeout)| [id.0, timeout.0]).collect()),
+            Message::Connected(sessions) => (3, flatten(sessions)),
             Message::Drained { attempt, applied } => (4, vec![attempt, applied.0]),
             Message::Refused { target, error } => (5, vec![target.0, error as i64]),
             Message::Probe { attempt } => (6, vec![attempt]),
@@ -67,6 +87,8 @@ impl Message {
             Message::Resume => (8, Vec::new()),
             Message::Moved(sessions) => (9, sessions.iter().map(|id| id.0).collect()),
             Message::Switch { target } => (10, vec![target.0]),
+            Message::Claim(sessions) => (11, flatten(sessions)),
+            Message::LogsMoves { after } => (12, vec![after.0]),
         };
         let body = fields.into_iter().flat_map(i64::to_be_bytes).collect();
         let request = Forwarded { session: SessionId::NONE, xid: Xid(kind), op: OP, body };
@@ -88,6 +110,8 @@ impl Message {
             (8, []) => Message::Resume,
             (9, sessions) => Message::Moved(sessions.iter().copied().map(SessionId).collect()),
             (10, &[target]) => Message::Switch { target: ServerId(target) },
+            (11, pairs) => Message::Claim(pairs.chunks(2).map(session).collect::<Option<_>>()?),
+            (12, &[after]) => Message::LogsMoves { after: Epoch(after) },
             _ => return None,
         })
     }

@@ -1,0 +1,163 @@
+//! Connections that stay open while this server has no leader.
+//!
+//! The I/O layer serves no request meanwhile, so no client sees the tree. Transactions are applied as usual, including
+//! uncommitted ones, but their watch events and responses are deferred until the next leader has committed them. Requests
+//! that the history does not hold by then are submitted again.
+
+use super::forwarded::Handshake;
+use super::{Clients, OwnWrite, Upstream};
+use crate::failover::is_move_record;
+use crate::input::{Input, Now};
+use crate::output::{CloseReason, Mode, Outputs};
+use crate::pipeline::flight::{ClientSync, Origin, Proposed};
+use crate::pipeline::reply::send_sync_reply;
+use crate::session::connect::timeout_ms;
+use crate::step::Step;
+use oxkeeper_proto::client::ConnectRequest;
+use oxkeeper_tree::{Applied, Change};
+use oxkeeper_types::{ConnId, Millis, OpCode, SessionId, Zxid};
+
+/// A client pings after a third of its session timeout, and gives up on a silent server after two thirds. A hold of at
+/// most a quarter therefore ends first, and leaves the client time to find another server.
+const TIMEOUT_DIVISOR: i64 = 4;
+
+#[derive(Debug)]
+pub(super) struct Suspension {
+    /// The last transaction that clients may have seen.
+    visible: Zxid,
+    /// In zxid order.
+    deferred: Vec<Deferred>,
+    /// When each connection is closed, latest first.
+    deadlines: Vec<(Millis, ConnId)>,
+    timed_out: usize,
+    bytes: usize,
+}
+
+/// An applied transaction that no client has seen.
+#[derive(Debug)]
+pub(crate) struct Deferred {
+    pub proposed: Proposed,
+    pub applied: Applied,
+    pub changes: Vec<Change>,
+}
+
+impl Clients {
+    pub fn is_suspended(&self) -> bool {
+        self.suspension.is_some()
+    }
+
+    /// Stops serving, and keeps the connections. `in_flight` are the transactions that are logged but not applied.
+    pub fn suspend<'a>(&mut self, cx: &mut Step, in_flight: impl Iterator<Item = &'a Proposed>) {
+        let now = cx.now.monotonic;
+        self.sessions.close_stale(cx.out);
+        if self.is_primary() {
+            // From here on, a former leader finds its clients' transactions as a learner does.
+            for Proposed { prepared, origin } in in_flight {
+                if matches!(origin, Origin::Client { .. } | Origin::Handshake { .. })
+                    && !is_move_record(&prepared.entry)
+                {
+                    self.forwarded.push_write(prepared.entry.header.session, origin.clone());
+                }
+            }
+            self.sessions.restart(std::iter::empty(), now);
+        }
+        self.held.push_front(self.local.take_unsent().into_iter().map(Input::Submit).collect());
+        let deadline = |(conn, timeout): (ConnId, Millis)| (now + Millis(timeout.0 / TIMEOUT_DIVISOR), conn);
+        let mut deadlines: Vec<_> = self.sessions.timeouts().map(deadline).collect();
+        deadlines.sort_unstable_by(|a, b| b.cmp(a));
+        let (visible, bytes) = (cx.tree.last_processed(), self.sessions.unanswered_bytes());
+        self.suspension = Some(Suspension { visible, deferred: Vec::new(), deadlines, timed_out: 0, bytes });
+        self.serve(Mode::Looking, cx.out);
+    }
+
+    /// Keeps a transaction for [`Clients::take_deferred`].
+    pub fn defer(&mut self, deferred: Deferred) {
+        self.suspension.as_mut().expect("only a suspension defers").deferred.push(deferred);
+    }
+
+    /// Accounts for a transaction of this encoded size, which will be deferred.
+    pub fn on_logged(&mut self, bytes: usize) {
+        if let Some(suspension) = &mut self.suspension {
+            suspension.bytes += bytes + size_of::<Deferred>();
+        }
+    }
+
+    pub fn suspended_bytes(&self) -> usize {
+        self.suspension.as_ref().map_or(0, |suspension| suspension.bytes)
+    }
+
+    /// The history now ends at `last`. Returns false if clients may have seen more.
+    pub fn truncate(&mut self, last: Zxid) -> bool {
+        let Some(Suspension { visible, deferred, .. }) = &mut self.suspension else { return true };
+        deferred.retain(|deferred| deferred.proposed.prepared.entry.header.zxid <= last);
+        *visible <= last
+    }
+
+    pub(super) fn next_suspension_deadline(&self) -> Option<Millis> {
+        self.suspension.as_ref()?.deadlines.last().map(|(deadline, _)| *deadline)
+    }
+
+    /// Closes the connections that cannot wait any longer.
+    pub(super) fn close_overdue(&mut self, now: Now, out: &mut Outputs) {
+        let Some(suspension) = &mut self.suspension else { return };
+        while let Some((_, conn)) = suspension.deadlines.pop_if(|(deadline, _)| *deadline <= now.monotonic) {
+            if self.sessions.session_of(conn).is_some() {
+                self.sessions.disconnected(conn);
+                out.close(conn, CloseReason::NotServing);
+                suspension.timed_out += 1;
+            }
+        }
+    }
+
+    /// The number of connections that this suspension has closed at their deadline.
+    pub fn timed_out(&self) -> usize {
+        self.suspension.as_ref().map_or(0, |suspension| suspension.timed_out)
+    }
+
+    /// Sends a sync of this server's own. Its response follows the commit of everything that the leader has proposed.
+    pub fn send_barrier(&mut self, upstream: Upstream, out: &mut Outputs) {
+        self.forward_own(upstream, OwnWrite::new(SessionId::NONE, OpCode::Sync, super::SYNC_BODY), out);
+    }
+
+    /// Ends the suspension. The owner fires each transaction's watches and calls [`Clients::respond_deferred`], and then
+    /// calls [`Clients::resume`].
+    pub fn take_deferred(&mut self) -> Vec<Deferred> {
+        self.suspension.take().map(|suspension| suspension.deferred).unwrap_or_default()
+    }
+
+    pub fn respond_deferred(&mut self, now: Now, Deferred { proposed, applied, .. }: Deferred, out: &mut Outputs) {
+        let entry = &proposed.prepared.entry;
+        let origin = self.forwarded.claim(entry);
+        if let Origin::Client { conn, .. } = origin {
+            // The responses to these syncs were lost with the leader. The commit of a later write confirms them.
+            while let Some(request) = self.sessions.pop_unanswered_sync(conn) {
+                send_sync_reply(&ClientSync::answered(request), entry.header.zxid, out);
+            }
+        }
+        let refused = super::requests::refusal_of(&applied);
+        self.send_response(now, entry, (origin, refused), applied, out);
+    }
+
+    /// Serves again. Handshakes and requests without a response are replayed ahead of the held inputs.
+    pub fn resume(&mut self, cx: &mut Step) {
+        self.sessions.close_stale(cx.out);
+        let (forwarded, mut inputs) = (std::mem::take(&mut self.forwarded), Vec::new());
+        let creations = forwarded.creations().into_iter().filter(|new| self.sessions.session_of(new.conn).is_some());
+        let handshakes = creations.map(|handshake| (SessionId::NONE, handshake)).chain(forwarded.revalidations());
+        for (session, Handshake { conn, timeout, read_only }) in handshakes {
+            let request = ConnectRequest {
+                protocol_version: 0,
+                last_zxid_seen: Zxid::ZERO,
+                timeout_ms: timeout_ms(timeout),
+                session,
+                password: self.passwords.issue(session).to_vec(),
+                read_only,
+            };
+            inputs.push(Input::Connect { conn, request });
+        }
+        inputs.extend(self.sessions.take_unanswered().into_iter().map(Input::Submit));
+        self.held.push_front(inputs);
+        self.sessions.rewind_local(cx.tree, cx.now.monotonic);
+        self.serve_role(cx.out);
+    }
+}

@@ -1,0 +1,252 @@
+//! Keeps client connections open through a change of leader. `docs/ZAB.md` gives the protocol and why it is correct.
+//!
+//! This module decides when a hold begins, whether it is still safe, and when it ends. `clients::suspension` keeps the
+//! requests and responses meanwhile. A planned transfer uses the same hold.
+
+use crate::clients::Clients;
+use crate::consensus::Consensus;
+use crate::extension::{self, Message};
+use crate::output::Outputs;
+use crate::service::Service;
+use crate::step::Step;
+use oxkeeper_proto::txn::{Txn, TxnEntry};
+use oxkeeper_types::{Epoch, ErrorCode, Millis, Xid};
+use oxkeeper_zab::{LinkId, RoleChange};
+
+/// The longest hold. A connection with a short session timeout is closed earlier.
+const HOLD_MAX: Millis = Millis(2000);
+/// The most bytes of requests and transactions that a hold keeps in memory.
+const HOLD_BYTES_MAX: usize = 64 << 20;
+
+/// The xid of a move record. The protocol reserves it for watch events, so it matches no request.
+pub(crate) const MOVE_XID: Xid = Xid(-1);
+
+/// Whether the transaction records that a client has resumed its session on a new connection.
+#[inline]
+pub fn is_move_record(entry: &TxnEntry) -> bool {
+    entry.header.cxid == MOVE_XID.0 && entry.txn == Txn::Error { code: ErrorCode::SessionMoved.number() }
+}
+
+/// What a change of leader means for this server's connections.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub enum FailoverEvent {
+    /// The server has lost its leader, and holds its connections.
+    Began,
+    /// The connections have resumed, except for `timed_out` ones, whose sessions were too short for the wait.
+    Kept { held: Millis, timed_out: usize },
+    /// All connections were closed, at once or after a hold.
+    Closed { held: Millis, reason: DisconnectReason },
+}
+
+/// Why connections did not survive a change of leader.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub enum DisconnectReason {
+    /// [`crate::Setup::keep_connections`] is off.
+    Disabled,
+    /// The old or the new leader does not log session moves.
+    Unsupported,
+    Timeout,
+    /// The hold has exceeded its byte limit.
+    Overflow,
+    /// This server's data is being replaced.
+    Snapshot,
+    /// Sessions or requests may have reached a leader without this server's knowledge.
+    Uncertain,
+    /// This server is stopping, or leads with `leaderServes=no`.
+    NotServing,
+}
+
+/// The epoch and role in which a server serves.
+#[derive(Clone, Copy, Debug)]
+struct Position {
+    epoch: Epoch,
+    is_observer: bool,
+}
+
+#[derive(Debug)]
+struct Hold {
+    since: Millis,
+    /// Where the unanswered requests were sent. The history or the old leader accounts for every move in that epoch.
+    left: Position,
+    stage: Stage,
+}
+
+#[derive(Clone, Copy, PartialEq, Debug)]
+enum Stage {
+    Electing,
+    /// A learner has synchronised, and has yet to apply what it received.
+    Synced,
+    /// A learner waits for the response to its barrier.
+    Claimed,
+    /// The outcome of every unanswered request is committed, and is known once it is applied.
+    Settled,
+}
+
+#[derive(Debug)]
+pub(crate) struct Failover {
+    is_enabled: bool,
+    /// `None` while not synchronised.
+    position: Option<Position>,
+    /// Set if the current leader logs session moves. So did the leaders of all established epochs after this one.
+    logged_after: Option<Epoch>,
+    /// The last `logged_after`, and the epoch of the leader to which it applied.
+    last_known: Option<(Epoch, Epoch)>,
+    /// The role is about to end in a transfer that has closed all stale connections and left no request in flight.
+    is_drained: bool,
+    /// The leader's next SYNC responds to the barrier, even if the hold has ended.
+    awaits_barrier: bool,
+    hold: Option<Hold>,
+}
+
+impl Failover {
+    pub fn new(is_enabled: bool) -> Failover {
+        let (position, logged_after, last_known, hold) = Default::default();
+        Failover { is_enabled, position, logged_after, last_known, is_drained: false, awaits_barrier: false, hold }
+    }
+
+    /// Whether this server, as the leader, logs session moves.
+    pub fn logs_moves(&self) -> bool {
+        self.is_enabled
+    }
+
+    pub fn set_drained(&mut self, is_drained: bool) {
+        self.is_drained = is_drained;
+    }
+
+    /// Sees each role change before the clients do. An error means that the hold must end.
+    pub fn on_role(
+        &mut self,
+        cx: &mut Step,
+        consensus: &Consensus,
+        service: &mut Service,
+        role: RoleChange,
+    ) -> Result<(), DisconnectReason> {
+        let report = consensus.zab().report();
+        match (role, report.epoch) {
+            (RoleChange::Looking, _) => self.on_leader_lost(cx, service),
+            (RoleChange::Preparing { epoch: None }, _) => {
+                // An established epoch is the currentEpoch of a quorum, so none is newer than a leader's own.
+                let known = self.last_known.filter(|(_, through)| *through >= report.current_epoch);
+                self.logged_after = self.is_enabled.then(|| known.map_or(report.current_epoch, |(after, _)| after));
+            }
+            (RoleChange::Preparing { epoch: Some(epoch) }, _) => {
+                self.logged_after.into_iter().for_each(|after| self.on_announcement(epoch, after));
+            }
+            (_, Some(epoch)) if consensus.is_synced() => {
+                let position = Position { epoch, is_observer: matches!(role, RoleChange::Observing { .. }) };
+                self.position = Some(position);
+                return self.on_synced(consensus, position, service.options.leader_serves);
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+
+    fn on_leader_lost(&mut self, cx: &mut Step, service: &mut Service) {
+        let (are_moves_logged, is_drained) = (self.logged_after.take().is_some(), std::mem::take(&mut self.is_drained));
+        self.awaits_barrier = false;
+        let left = self.position.take();
+        if let Some(hold) = &mut self.hold {
+            hold.stage = Stage::Electing;
+            return;
+        }
+        let Some(left) = left else { return };
+        let event = if is_drained || (self.is_enabled && are_moves_logged) {
+            self.hold = Some(Hold { since: cx.now.monotonic, left, stage: Stage::Electing });
+            service.clients.suspend(cx, service.flight.transactions());
+            FailoverEvent::Began
+        } else {
+            let reason = if self.is_enabled { DisconnectReason::Unsupported } else { DisconnectReason::Disabled };
+            FailoverEvent::Closed { held: Millis(0), reason }
+        };
+        cx.signals.failover_events.push(event);
+    }
+
+    /// Precedes NEWLEADER, from a leader or an observer master.
+    pub fn announce(&self, consensus: &Consensus, link: LinkId, out: &mut Outputs) {
+        if let Some(after) = self.logged_after.filter(|_| consensus.supports(link, extension::FAILOVER)) {
+            Message::LogsMoves { after }.send(link, out);
+        }
+    }
+
+    /// A quorum has promised `epoch` to the current leader by now, so no other server can lead in it.
+    pub fn on_announcement(&mut self, epoch: Epoch, after: Epoch) {
+        (self.logged_after, self.last_known) = (Some(after), Some((after, epoch)));
+    }
+
+    fn on_synced(&mut self, consensus: &Consensus, now: Position, leader_serves: bool) -> Result<(), DisconnectReason> {
+        let Some(hold) = &mut self.hold else { return Ok(()) };
+        let leader = consensus.zab().leader_link();
+        if leader.is_none() && !leader_serves {
+            return Err(DisconnectReason::NotServing);
+        }
+        // A leader that logs no moves still remembers those of its own epoch.
+        let is_next = now.epoch.0 == hold.left.epoch.0 + 1;
+        let takes_sessions = leader.is_none_or(|link| consensus.supports(link, extension::TRANSFER));
+        match self.logged_after {
+            Some(after) if after > hold.left.epoch => return Err(DisconnectReason::Uncertain),
+            None if !(is_next && takes_sessions) => return Err(DisconnectReason::Unsupported),
+            _ => {}
+        }
+        // An observer master may still deliver the old requests to this leader.
+        if now.epoch == hold.left.epoch && (now.is_observer || hold.left.is_observer) {
+            return Err(DisconnectReason::Uncertain);
+        }
+        hold.stage = if leader.is_none() { Stage::Settled } else { Stage::Synced };
+        Ok(())
+    }
+
+    /// Returns true if the leader's SYNC responds to the barrier rather than to a client.
+    pub fn on_sync(&mut self) -> bool {
+        let is_barrier = std::mem::take(&mut self.awaits_barrier);
+        if let Some(hold) = self.hold.as_mut().filter(|_| is_barrier) {
+            hold.stage = Stage::Settled;
+        }
+        is_barrier
+    }
+
+    /// Whether [`Failover::advance`] has work to do.
+    pub fn is_due(&self) -> bool {
+        self.hold.as_ref().is_some_and(|hold| matches!(hold.stage, Stage::Synced | Stage::Settled))
+    }
+
+    /// Runs when all commits are applied, so stale connections are closed by then. Returns true if the hold is over.
+    pub fn advance(&mut self, cx: &mut Step, consensus: &Consensus, clients: &mut Clients) -> bool {
+        if let Some(hold) = self.hold.take_if(|hold| hold.stage == Stage::Settled) {
+            let (held, timed_out) = (cx.now.monotonic - hold.since, clients.timed_out());
+            cx.signals.failover_events.push(FailoverEvent::Kept { held, timed_out });
+            return true;
+        }
+        if let Some(hold) = self.hold.as_mut().filter(|hold| hold.stage == Stage::Synced) {
+            let upstream = consensus.upstream().expect("a synchronised learner has a leader");
+            let list = if self.logged_after.is_some() { Message::Claim } else { Message::Connected };
+            extension::send_sessions(list, clients, upstream.link, cx.out);
+            clients.send_barrier(upstream, cx.out);
+            (hold.stage, self.awaits_barrier) = (Stage::Claimed, true);
+        }
+        false
+    }
+
+    pub fn next_deadline(&self) -> Option<Millis> {
+        self.hold.as_ref().map(|hold| hold.since + HOLD_MAX)
+    }
+
+    /// Checks the limits of the hold.
+    pub fn check(&self, now: Millis, clients: &Clients) -> Result<(), DisconnectReason> {
+        match self.next_deadline() {
+            Some(deadline) if now >= deadline => Err(DisconnectReason::Timeout),
+            Some(_) if clients.suspended_bytes() > HOLD_BYTES_MAX => Err(DisconnectReason::Overflow),
+            _ => Ok(()),
+        }
+    }
+
+    /// Ends the hold, if there is one, and closes its connections.
+    pub fn disconnect(&mut self, cx: &mut Step, clients: &mut Clients, reason: DisconnectReason) {
+        let Some(hold) = self.hold.take() else { return };
+        cx.signals.failover_events.push(FailoverEvent::Closed { held: cx.now.monotonic - hold.since, reason });
+        clients.disconnect_all(cx.out);
+        clients.serve_role(cx.out);
+    }
+}

@@ -1,0 +1,238 @@
+//! Connections that stay open when the leader is lost, and the cases in which they close.
+
+use super::*;
+use oxkeeper_replica::{DisconnectReason, FailoverEvent};
+use std::cell::Cell;
+
+fn keeping(voters: i64, observers: i64, configure: impl Fn(&mut Cluster, i64)) -> (Cluster, i64) {
+    let mut c = Cluster::new(voters, observers);
+    for id in 1..=voters + observers {
+        c.keep_connections = true;
+        configure(&mut c, id);
+        c.start(id);
+    }
+    all_serve(&mut c);
+    let leader = c.leader().expect("one leads");
+    // A learner with an empty history would get a snapshot.
+    let conn = c.client(leader);
+    assert_eq!(create(&mut c, leader, conn, "/first", 0).0, 0);
+    c.run_until("delivery", Cluster::is_idle);
+    (c, leader)
+}
+
+fn write(c: &mut Cluster, id: i64, conn: ConnId, xid: i32) {
+    c.send(id, conn, xid, SET, |w| SetDataRequest { path: "/".into(), data: None, version: -1 }.write(w));
+}
+
+/// Waits for `count` frames, which must report success, and returns their xids.
+fn xids(c: &mut Cluster, id: i64, conn: ConnId, count: usize) -> Vec<i32> {
+    c.run_until("the responses", |c| c.got(id, conn).len() >= count || c.got(id, conn).contains(&Got::Closed));
+    let events = c.servers[&id].signals.failover_events.clone();
+    let xid = |got| match got {
+        Got::Frame { xid, error: 0, .. } => xid,
+        other => panic!("server {id}: {other:?} after {events:?}"),
+    };
+    c.take(id, conn).into_iter().map(xid).collect()
+}
+
+/// The number of writes to the root that the server has applied, after a sync.
+fn writes(c: &mut Cluster, id: i64) -> i32 {
+    let conn = c.client(id);
+    assert_eq!(sync(c, id, conn), 0);
+    c.servers[&id].state.tree.node("/").unwrap().stat().version
+}
+
+fn deliver(c: &mut Cluster, events: usize) {
+    let left = Cell::new(events);
+    c.run_until("the events", |c| c.is_idle() || left.replace(left.get().saturating_sub(1)) == 0);
+}
+
+fn close_reason(c: &mut Cluster, id: i64, conn: ConnId) -> DisconnectReason {
+    c.run_until("the close", |c| c.got(id, conn).contains(&Got::Closed));
+    match c.servers[&id].signals.failover_events.last() {
+        Some(FailoverEvent::Closed { reason, .. }) => *reason,
+        other => panic!("{other:?}"),
+    }
+}
+
+#[test]
+fn each_write_happens_once_wherever_the_crash_falls() {
+    for (local_sessions, observer_masters) in [(None, false), (Some(true), false), (None, true)] {
+        for events in 0..70 {
+            let (mut c, leader) =
+                keeping(3, 1, |c, _| (c.local_sessions, c.observer_masters) = (local_sessions, observer_masters));
+            let clients: Vec<_> = followers(&c, leader).into_iter().map(|id| (id, c.client(id))).collect();
+            let watchers: Vec<_> = clients.iter().map(|&(id, _)| (id, c.client(id))).collect();
+            watchers.iter().for_each(|&(id, conn)| assert_eq!(exists(&mut c, id, conn, "/", true), 0));
+            for &(id, conn) in &clients {
+                write(&mut c, id, conn, 1);
+                c.send(id, conn, 2, SYNC, |w| w.string("/"));
+                write(&mut c, id, conn, 3);
+                let (path, acl) = (format!("/{id}").into(), Some(open_acl()));
+                c.send(id, conn, 4, CREATE, |w| CreateRequest { path, data: None, acl, flags: EPHEMERAL }.write(w));
+            }
+            deliver(&mut c, events);
+            c.kill(leader);
+            for &(id, conn) in &clients {
+                write(&mut c, id, conn, 5);
+                assert_eq!(xids(&mut c, id, conn, 5), [1, 2, 3, 4, 5], "after {events} events");
+            }
+            watchers.iter().for_each(|&(id, conn)| assert_eq!(xids(&mut c, id, conn, 1), [-1], "one watch event"));
+            assert_eq!(writes(&mut c, clients[0].0), 9, "after {events} events");
+        }
+    }
+}
+
+#[test]
+fn handshakes_and_closes_in_flight_complete() {
+    for local_sessions in [None, Some(true)] {
+        for events in 0..40 {
+            let (mut c, leader) = keeping(3, 0, |c, _| c.local_sessions = local_sessions);
+            let id = followers(&c, leader)[events % 2];
+            let ((_, session, password), closing) = (c.session(id), c.client(id));
+            let (resumed, new) = (c.open(id, session, password), c.open(id, SessionId::NONE, [0; 16]));
+            write(&mut c, id, closing, 1);
+            c.send(id, closing, 2, CLOSE, |_| {});
+            deliver(&mut c, events / 2);
+            c.kill(leader);
+            c.run_until("the close", |c| c.got(id, closing).contains(&Got::Closed));
+            let got = c.got(id, closing);
+            assert!(
+                matches!(got, [Got::Frame { xid: 1, error: 0, .. }, Got::Frame { xid: 2, error: 0, .. }, _]),
+                "{got:?}"
+            );
+            assert_eq!(writes(&mut c, id), 1);
+            assert_eq!(c.got(id, resumed), [Got::Connected { session, password }]);
+            assert_eq!((sync(&mut c, id, new), sync(&mut c, id, resumed)), (0, 0));
+        }
+    }
+}
+
+/// ZOOKEEPER-417. The old server has neither applied the move nor delivered the write when the leader dies.
+#[test]
+fn write_on_an_abandoned_connection_is_not_replayed() {
+    for moves_to_leader in [false, true] {
+        let (mut c, leader) = keeping(3, 0, |_, _| {});
+        let [old, other] = followers(&c, leader)[..] else { unreachable!() };
+        let new = if moves_to_leader { leader } else { other };
+        let (stale, session, password) = c.session(old);
+        c.run_until("delivery", Cluster::is_idle);
+        c.frozen = Some(old);
+        let current = c.open(new, session, password);
+        c.run_until("the handshake", |c| !c.got(new, current).is_empty() && c.is_idle());
+        c.frozen = None;
+        c.kill(leader);
+        write(&mut c, old, stale, 1);
+        assert_eq!(writes(&mut c, old), 0);
+        assert_eq!(c.got(old, stale), [Got::Closed]);
+        if !moves_to_leader {
+            assert_eq!(create(&mut c, new, current, "/a", 0).0, 0);
+        }
+    }
+}
+
+#[test]
+fn connections_survive_the_loss_of_the_next_leader() {
+    for events in 0..60 {
+        let (mut c, leader) = keeping(5, 0, |_, _| {});
+        let conn = c.client(1);
+        write(&mut c, 1, conn, 1);
+        c.kill(leader);
+        let is_chosen =
+            |c: &Cluster| c.servers[&1].replica.zab_report().unwrap().leader.is_some_and(|id| id.0 != leader);
+        c.run_until("a candidate", is_chosen);
+        let candidate = c.servers[&1].replica.zab_report().unwrap().leader.unwrap().0;
+        deliver(&mut c, events);
+        c.kill(candidate);
+        assert_eq!(xids(&mut c, 1, conn, 1), [1], "after {events} events");
+        assert_eq!(writes(&mut c, 1), 1);
+    }
+}
+
+#[test]
+fn follower_resumes_under_the_same_leader_but_an_observer_does_not() {
+    for events in 0..8 {
+        let (mut c, leader) = keeping(3, 1, |_, _| {});
+        let (conn, observed) = (c.client(1), c.client(4));
+        write(&mut c, 1, conn, 1);
+        deliver(&mut c, events);
+        c.cut(1, leader);
+        write(&mut c, 1, conn, 2);
+        assert_eq!((xids(&mut c, 1, conn, 2), writes(&mut c, 1)), (vec![1, 2], 2));
+        c.cut(4, leader);
+        assert_eq!(close_reason(&mut c, 4, observed), DisconnectReason::Uncertain);
+    }
+}
+
+#[test]
+fn leader_without_a_quorum_keeps_its_own_clients() {
+    for events in 0..8 {
+        let (mut c, leader) = keeping(3, 0, |_, _| {});
+        let conn = c.client(leader);
+        write(&mut c, leader, conn, 1);
+        c.send(leader, conn, 2, SYNC, |w| w.string("/"));
+        deliver(&mut c, events);
+        followers(&c, leader).into_iter().for_each(|id| c.cut(id, leader));
+        write(&mut c, leader, conn, 3);
+        assert_eq!((xids(&mut c, leader, conn, 3), writes(&mut c, leader)), (vec![1, 2, 3], 2));
+    }
+}
+
+#[test]
+fn isolated_server_responds_to_nothing_and_closes_at_the_deadline() {
+    let (mut c, leader) = keeping(3, 0, |_, _| {});
+    let conn = c.client(1);
+    write(&mut c, 1, conn, 1);
+    deliver(&mut c, 2);
+    [2, leader].into_iter().for_each(|id| c.kill(id));
+    let lost_at = c.now.monotonic;
+    assert_eq!(close_reason(&mut c, 1, conn), DisconnectReason::Timeout);
+    assert_eq!((c.got(1, conn), c.now.monotonic - lost_at), (&[Got::Closed][..], Millis(2000)));
+}
+
+#[test]
+fn connections_close_if_a_leader_logs_no_moves_or_the_key_is_off() {
+    use DisconnectReason::{Disabled, Unsupported};
+    // Server 3 leads first, and then server 2.
+    for (off, legacy, expected) in [(1, 0, Disabled), (3, 0, Unsupported), (0, 3, Unsupported), (0, 2, Unsupported)] {
+        let (mut c, leader) = keeping(3, 0, |c, id| (c.keep_connections, c.legacy) = (id != off, vec![legacy]));
+        let conn = c.client(1);
+        c.run_until("delivery", Cluster::is_idle);
+        c.kill(leader);
+        assert_eq!(close_reason(&mut c, 1, conn), expected);
+        c.run_until("a leader", |c| c.mode(1) == Mode::Follower);
+        assert_eq!(writes(&mut c, 1), 0, "new clients are served");
+    }
+}
+
+#[test]
+fn missed_epoch_closes_connections_only_if_its_leader_logged_no_moves() {
+    for logs_moves in [true, false] {
+        let (mut c, leader) = keeping(5, 0, |c, id| c.keep_connections = logs_moves || id != 4);
+        let conn = c.client(1);
+        c.run_until("delivery", Cluster::is_idle);
+        c.cut(1, leader);
+        c.run_until("the hold", |c| c.mode(1) == Mode::Looking);
+        c.frozen = Some(1);
+        c.kill(leader);
+        c.run_until("the next epoch", |c| c.leader() == Some(4) && c.is_idle());
+        c.frozen = None;
+        c.kill(4);
+        match logs_moves {
+            true => assert_eq!(sync(&mut c, 1, conn), 0),
+            false => assert_eq!(close_reason(&mut c, 1, conn), DisconnectReason::Uncertain),
+        }
+    }
+}
+
+#[test]
+fn connections_close_if_the_hold_takes_too_much_memory() {
+    let (mut c, leader) = keeping(3, 0, |_, _| {});
+    let conn = c.client(1);
+    let data = vec![0; 1_000_000];
+    for xid in 1..=68 {
+        c.send(1, conn, xid, SET, |w| SetDataRequest { path: "/".into(), data: Some(&data), version: -1 }.write(w));
+    }
+    [2, leader].into_iter().for_each(|id| c.kill(id));
+    assert_eq!(close_reason(&mut c, 1, conn), DisconnectReason::Overflow);
+}

@@ -1,0 +1,60 @@
+//! Logs and counts what a change of leader means for the client connections.
+
+use oxkeeper_machine::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use oxkeeper_replica::{DisconnectReason, FailoverEvent};
+
+const RESULTS: [&str; 8] =
+    ["kept", "disabled", "unsupported", "timeout", "overflow", "snapshot", "uncertain", "not_serving"];
+
+/// One counter for each of [`RESULTS`].
+#[derive(Debug, Default)]
+pub(crate) struct FailoverMetrics([AtomicU64; RESULTS.len()]);
+
+impl FailoverMetrics {
+    pub fn record(&self, event: FailoverEvent) {
+        let result = match event {
+            FailoverEvent::Kept { held, timed_out: 0 } => {
+                tracing::info!("leader change: resumed after {} ms; clients stayed connected", held.0);
+                "kept"
+            }
+            FailoverEvent::Kept { held, timed_out } => {
+                tracing::warn!(
+                    "leader change: resumed after {} ms; closed {timed_out} client connections that had waited for a \
+                     quarter of their session timeout",
+                    held.0
+                );
+                "timeout"
+            }
+            FailoverEvent::Closed { held, reason } => {
+                let (result, why) = describe(reason);
+                tracing::warn!("leader change: closed the client connections after {} ms: {why}", held.0);
+                result
+            }
+            _ => return tracing::info!("leader change: holding the client connections until there is a leader"),
+        };
+        let index = RESULTS.iter().position(|known| *known == result).expect("every result is listed");
+        self.0[index].fetch_add(1, Relaxed);
+    }
+
+    pub fn by_result(&self, emit: &mut dyn FnMut(&str, u64)) {
+        RESULTS.iter().zip(&self.0).for_each(|(result, count)| emit(result, count.load(Relaxed)));
+    }
+}
+
+/// The metric's label and the log's text.
+fn describe(reason: DisconnectReason) -> (&'static str, &'static str) {
+    match reason {
+        DisconnectReason::Disabled => ("disabled", "keepConnectionsOnLeaderLoss is false"),
+        DisconnectReason::Unsupported => (
+            "unsupported",
+            "the old or the new leader runs ZooKeeper or an older release, or has keepConnectionsOnLeaderLoss=false",
+        ),
+        DisconnectReason::Timeout => ("timeout", "no leader was found in time"),
+        DisconnectReason::Overflow => ("overflow", "the waiting requests and missed transactions exceed 64 MiB"),
+        DisconnectReason::Snapshot => ("snapshot", "this server's data is being replaced by a snapshot"),
+        DisconnectReason::Uncertain => {
+            ("uncertain", "sessions or requests may have reached a leader without this server's knowledge")
+        }
+        _ => ("not_serving", "this server is stopping, or leads with leaderServes=no"),
+    }
+}
