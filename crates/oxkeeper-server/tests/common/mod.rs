@@ -47,7 +47,7 @@ impl TestServer {
         if lines.contains("admin.serverPort") {
             builder = builder.set("admin.enableServer", true);
         }
-        if let Some(id) = my_id.filter(|_| lines.contains("server.")) {
+        if let Some(id) = my_id.filter(|_| lines.lines().any(|line| line.trim_start().starts_with("server."))) {
             builder = builder.server_id(id);
         }
         let server = builder.start().unwrap();
