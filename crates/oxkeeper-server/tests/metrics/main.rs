@@ -36,6 +36,7 @@ const MOVED_ELSEWHERE: &[(&str, &str)] = &[
     ("../oxkeeper/tests/local_sessions.rs", "local_sessions"),
     ("../oxkeeper/tests/scripted_leaders.rs", "digest_mismatches_count"),
     ("../../tests/admin/test_transfer.py", "oxkeeper_leader_transfers_total"),
+    ("../../tests/failover/scenarios.py", "oxkeeper_leader_changes_total"),
     ("../../tests/admin/test_http.py", "insecure_admin_count"),
     ("../../tests/admin/test_backup.py", "restore_time restore_error_count"),
     ("../../tests/admin/test_backup.py", "restore_rate_limited_count snapshot_rate_limited_count"),

@@ -1,0 +1,114 @@
+//! Connects the decisions of `failover` and `transfer` to Zab and the clients.
+
+use super::Ensemble;
+use crate::extension::Message;
+use crate::failover::DisconnectReason;
+use crate::input::{self, Now, Submitted};
+use crate::output::Outputs;
+use crate::service::Service;
+use crate::step::Step;
+use crate::transfer::{Action, TransferGoal, TransferResult};
+use crate::watch::WatchTable;
+use oxkeeper_zab::{Event, Input, LinkId};
+
+impl Ensemble {
+    /// Returns false if the peer is in no position to send the message.
+    pub(super) fn on_message(&mut self, cx: &mut Step, service: &mut Service, link: LinkId, message: Message) -> bool {
+        let zab = self.consensus.zab();
+        match (message, zab.leader_link()) {
+            (Message::LogsMoves { after }, Some(leader)) if leader == link => {
+                let Some(epoch) = zab.report().epoch.filter(|_| !self.is_synced()) else { return false };
+                self.failover.on_announcement(epoch, after);
+            }
+            (claim @ Message::Claim(_), Some(leader)) if zab.serves_observer(link) => claim.send(leader, cx.out),
+            (Message::Claim(listed), None) if self.consensus.serves_learner(link) => {
+                service.clients.sessions_mut().claim(link, &listed, cx.now.monotonic, |owner| !zab.has_link(owner));
+            }
+            (message, _) => {
+                let Ok(action) = self.transfer.on_message(cx, &self.consensus, service, link, message) else {
+                    return false;
+                };
+                action.into_iter().for_each(|action| self.perform(cx, service, action));
+            }
+        }
+        true
+    }
+
+    /// Closes the connections that a hold has kept open.
+    pub(super) fn disconnect(&mut self, cx: &mut Step, service: &mut Service, reason: DisconnectReason) {
+        self.failover.disconnect(cx, &mut service.clients, reason);
+        self.transfer.on_disconnect(cx, &mut service.clients);
+    }
+
+    /// Runs under the write lock, so that the deferred watch events precede every read of the new state.
+    pub fn advance_failover(&mut self, cx: &mut Step, service: &mut Service, watches: &mut WatchTable) {
+        if !service.flight.has_due() && self.failover.advance(cx, &self.consensus, &mut service.clients) {
+            service.resume(cx, watches);
+            self.transfer.wake(cx.now, &service.clients);
+        }
+    }
+
+    /// Returns the input unless it has to wait for a change of leader.
+    #[inline]
+    pub fn admit(&mut self, now: Now, service: &mut Service, input: input::Input) -> Option<input::Input> {
+        if !self.transfer.is_active(&service.clients) {
+            return Some(input);
+        }
+        self.transfer.wake(now, &service.clients);
+        if self.is_from_non_learner(&input) {
+            return Some(input);
+        }
+        self.transfer.admit(now, self.consensus.zab(), &mut service.clients, input)
+    }
+
+    /// Only a synchronised learner's packets are held, and they are dropped if it has left before the replay.
+    pub fn is_from_non_learner(&self, input: &input::Input) -> bool {
+        let &input::Input::Peer(Input::Packet { link, .. }) = input else { return false };
+        self.zab().learner_of(link).is_none() && !self.zab().serves_observer(link)
+    }
+
+    /// Returns the result, or `None` if a transfer has started. `command` is the client's request for it, if any.
+    pub fn request_transfer(
+        &mut self,
+        now: Now,
+        goal: TransferGoal,
+        command: Option<&Submitted>,
+        out: &mut Outputs,
+    ) -> Option<TransferResult> {
+        self.transfer.request(now, &self.consensus, goal, command, out)
+    }
+
+    pub(super) fn perform(&mut self, cx: &mut Step, service: &mut Service, action: Action) {
+        match action {
+            Action::Switch { leader, is_drained } => {
+                self.failover.set_drained(is_drained);
+                self.drive(cx, service, Event::SwitchLeader { leader });
+            }
+            Action::AbandonSwitch => self.drive(cx, service, Event::AbandonSwitch),
+            Action::Retire => {
+                self.drive(cx, service, Event::Retire);
+                self.disconnect(cx, service, DisconnectReason::NotServing);
+            }
+            Action::RelayHeld => {
+                for input in service.clients.take_held_learner_packets() {
+                    if !self.is_from_non_learner(&input)
+                        && let input::Input::Peer(input) = input
+                    {
+                        self.on_peer(cx, service, input);
+                    }
+                }
+            }
+        }
+    }
+
+    /// Exchanges disk space reports, and moves the leadership away from a full disk. If no follower can take over, this
+    /// server keeps leading and refusing.
+    pub fn review_space(&mut self, cx: &mut Step, service: &mut Service) {
+        let Some(candidates) = service.space.review(cx, &self.consensus) else { return };
+        let consensus = &self.consensus;
+        candidates
+            .into_iter()
+            .rev()
+            .any(|to| self.transfer.begin(cx.now, consensus, TransferGoal::Server(to), None, cx.out).is_ok());
+    }
+}
