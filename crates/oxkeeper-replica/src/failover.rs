@@ -13,7 +13,7 @@ use oxkeeper_proto::txn::{Txn, TxnEntry};
 use oxkeeper_types::{Epoch, ErrorCode, Millis, Xid};
 use oxkeeper_zab::{LinkId, RoleChange};
 
-/// The longest hold. A connection with a short session timeout is closed earlier.
+/// The longest hold, or one tick if that is longer. A connection with a short session timeout is closed earlier.
 const HOLD_MAX: Millis = Millis(2000);
 /// The most bytes of requests and transactions that a hold keeps in memory.
 const HOLD_BYTES_MAX: usize = 64 << 20;
@@ -68,6 +68,7 @@ struct Position {
 #[derive(Debug)]
 struct Hold {
     since: Millis,
+    deadline: Millis,
     /// Where the unanswered requests were sent. The history or the old leader accounts for every move in that epoch.
     left: Position,
     stage: Stage,
@@ -154,7 +155,8 @@ impl Failover {
         }
         let Some(left) = left else { return };
         let event = if is_drained || (self.is_enabled && are_moves_logged) {
-            self.hold = Some(Hold { since: cx.now.monotonic, left, stage: Stage::Electing });
+            let (since, limit) = (cx.now.monotonic, HOLD_MAX.max(service.options.tick));
+            self.hold = Some(Hold { since, deadline: since + limit, left, stage: Stage::Electing });
             service.clients.suspend(cx, service.flight.transactions());
             FailoverEvent::Began
         } else {
@@ -230,7 +232,7 @@ impl Failover {
     }
 
     pub fn next_deadline(&self) -> Option<Millis> {
-        self.hold.as_ref().map(|hold| hold.since + HOLD_MAX)
+        self.hold.as_ref().map(|hold| hold.deadline)
     }
 
     /// Checks the limits of the hold.
