@@ -78,7 +78,14 @@ impl Service {
     }
 
     /// A transaction's watch events precede its response.
-    fn apply(&mut self, tree: &mut Tree, watches: &mut WatchTable, now: Now, proposed: Proposed, out: &mut Outputs) {
+    fn apply(
+        &mut self,
+        tree: &mut Tree,
+        watches: &mut WatchTable,
+        now: Now,
+        mut proposed: Proposed,
+        out: &mut Outputs,
+    ) {
         let entry = &proposed.prepared.entry;
         let mut applied = self.writes.apply(tree, &self.options, &proposed.prepared, out);
         if self.clients.is_primary() {
@@ -88,7 +95,7 @@ impl Service {
         // Without a leader this is the uncommitted tail of the log, which no client may see.
         if !matches!(self.clients.mode(), Mode::Looking | Mode::ReadOnly) {
             self.writes.trigger(watches, &self.options, out);
-            self.clients.respond(now, proposed, applied, out);
+            self.clients.respond(now, &mut proposed, &applied, out);
         } else if self.clients.is_suspended() {
             self.clients.defer(Deferred { proposed, applied, changes: self.writes.take_changes() });
         }

@@ -230,10 +230,16 @@ impl Clients {
 
     /// Responds to the request or handshake that became this transaction, and ends a session that it closes.
     #[inline]
-    pub fn respond(&mut self, now: Now, Proposed { prepared, origin }: Proposed, applied: Applied, out: &mut Outputs) {
+    pub fn respond(
+        &mut self,
+        now: Now,
+        Proposed { prepared, origin }: &mut Proposed,
+        applied: &Applied,
+        out: &mut Outputs,
+    ) {
         let recipient = match self.role {
-            Role::Learner => (self.forwarded.claim(&prepared.entry), refusal_of(&applied)),
-            _ => (origin, prepared.refused),
+            Role::Learner => (self.forwarded.claim(&prepared.entry), refusal_of(applied)),
+            _ => (std::mem::replace(origin, Origin::Elsewhere), prepared.refused),
         };
         self.send_response(now, &prepared.entry, recipient, applied, out);
     }
@@ -244,7 +250,7 @@ impl Clients {
         now: Now,
         entry: &TxnEntry,
         (origin, refused): (Origin, Option<ErrorCode>),
-        applied: Applied,
+        applied: &Applied,
         out: &mut Outputs,
     ) {
         let (session, mut reason) = (entry.header.session, CloseReason::SessionExpired);
@@ -262,12 +268,12 @@ impl Clients {
             }
             Origin::Client { conn, xid, asked } => {
                 reason = CloseReason::SessionClosed;
-                if !send_reply(conn, xid, entry, &applied, refused, out) {
+                if !send_reply(conn, xid, entry, applied, refused, out) {
                     self.sessions.set_stale(conn);
                 }
                 self.on_responded(conn);
                 if let Some(asked) = asked {
-                    asked.answered(session, applied, refused, &mut out.audited);
+                    asked.answered(session, applied.clone(), refused, &mut out.audited);
                 }
             }
         }

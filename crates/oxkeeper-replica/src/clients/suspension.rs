@@ -135,7 +135,7 @@ impl Clients {
             }
         }
         let refused = super::requests::refusal_of(&applied);
-        self.send_response(now, entry, (origin, refused), applied, out);
+        self.send_response(now, entry, (origin, refused), &applied, out);
     }
 
     /// Serves again. Handshakes and requests without a response are replayed ahead of the held inputs.

@@ -75,13 +75,13 @@ impl Follower {
     fn commit(&mut self, cxid: i32) -> Vec<String> {
         let header = TxnHeader { session: SESSION, cxid, zxid: Zxid(self.tree.last_processed().0 + 1), time: 0 };
         let code = if cxid == MOVE_XID.0 { ErrorCode::SessionMoved } else { ErrorCode::NoNode };
-        let proposed = Proposed { prepared: Prepared::refusal(header, code), origin: Origin::Elsewhere };
+        let mut proposed = Proposed { prepared: Prepared::refusal(header, code), origin: Origin::Elsewhere };
         let mut applied = self.tree.apply(&proposed.prepared.entry, &mut Vec::new());
         self.run(|clients, cx| {
             clients.on_applied(&proposed.prepared.entry, &mut applied, cx.now, cx.out);
             match clients.is_suspended() {
                 true => clients.defer(Deferred { proposed, applied, changes: Vec::new() }),
-                false => clients.respond(cx.now, proposed, applied, cx.out),
+                false => clients.respond(cx.now, &mut proposed, &applied, cx.out),
             }
         })
     }
