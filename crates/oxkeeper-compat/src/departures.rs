@@ -34,7 +34,7 @@ pub const ALL: &[Departure] = &[
     Departure {
         name: "malformed_write_takes_a_zxid_of_its_own",
         ids: "CW275 BG034",
-        why: "the reference repeats the zxid of the last transaction, which blocks all commits in an ensemble",
+        why: "ZooKeeper repeats the zxid of the last transaction, which blocks all commits in an ensemble",
         script: malformed_write,
         reference: Expected { present: &["reply xid=2 zxid=0x2 err=0"], absent: &[] },
         ours: Expected { present: &["reply xid=2 zxid=0x3 err=0"], absent: &[] },
@@ -42,7 +42,7 @@ pub const ALL: &[Departure] = &[
     Departure {
         name: "delete_container_is_refused_from_clients",
         ids: "CW083 BG035",
-        why: "the reference deletes any childless node without asking its ACL",
+        why: "ZooKeeper deletes any childless node without checking its ACL",
         script: delete_container,
         reference: Expected { present: &["reply xid=2 zxid=0x3 err=0"], absent: &["closed"] },
         ours: REFUSED,
@@ -50,7 +50,7 @@ pub const ALL: &[Departure] = &[
     Departure {
         name: "create_session_is_refused_from_clients",
         ids: "CW052 CW094 BG035",
-        why: "the reference answers with a bare connect response and gives the session a timeout beyond the maximum",
+        why: "ZooKeeper responds with a bare connect response and gives the session a timeout beyond the maximum",
         script: create_session,
         // The response has no header: the error field overlaps the session ID, so it can have any value.
         reference: Expected { present: &["c0 reply"], absent: &["c0 closed"] },
@@ -59,7 +59,7 @@ pub const ALL: &[Departure] = &[
     Departure {
         name: "set_watches_replays_only_what_the_session_may_read",
         ids: "CW178 BG036",
-        why: "the reference tells about changes of nodes that the client may not read",
+        why: "ZooKeeper reports changes of nodes that the client may not read",
         script: set_watches_leak,
         reference: Expected { present: &["c1 event NodeDataChanged \"/a\"", "c1 reply xid=-8"], absent: &[] },
         ours: Expected { present: &["c1 reply xid=-8"], absent: &["event"] },
@@ -67,7 +67,7 @@ pub const ALL: &[Departure] = &[
     Departure {
         name: "null_acl_in_multi_fails_that_part",
         ids: "CW149 CW187",
-        why: "the reference treats the multi as undecodable; alone, the same create has always answered -114",
+        why: "ZooKeeper treats the multi as undecodable; alone, the same create has always failed with -114",
         script: null_acl_in_multi,
         reference: Expected { present: &["reply xid=1", "err=-5"], absent: &["err=0 {"] },
         ours: Expected { present: &["reply xid=1", "err=0 {-1 0 -114 -114}"], absent: &[] },
@@ -75,7 +75,7 @@ pub const ALL: &[Departure] = &[
     Departure {
         name: "wrong_password_leaves_the_live_connection_alone",
         ids: "CW030 CW031",
-        why: "the reference closes the connection of the session before it looks at the password",
+        why: "ZooKeeper closes the connection of the session before it checks the password",
         script: wrong_password,
         reference: Expected { present: &["c1 connected", "session=0", "c0 closed"], absent: &["c0 pong"] },
         ours: Expected { present: &["c1 connected", "session=0", "c0 pong"], absent: &["c0 closed"] },
@@ -83,7 +83,7 @@ pub const ALL: &[Departure] = &[
     Departure {
         name: "create_ttl_without_a_ttl_mode_is_refused_whatever_the_ttl",
         ids: "CW122",
-        why: "with a ttl below 0 the reference logs a transaction that it can not apply, and ends; it does not start again",
+        why: "with a ttl below 0 ZooKeeper logs a transaction that it can not apply, exits, and cannot start again",
         script: ttl_without_mode,
         reference: Expected { present: &["c0 closed"], absent: &["c0 reply"] },
         ours: Expected { present: &["reply xid=1 zxid=0x2 err=-8", "c0 pong"], absent: &[] },
@@ -91,7 +91,7 @@ pub const ALL: &[Departure] = &[
     Departure {
         name: "create_container_in_a_pipeline_is_the_container_it_will_be",
         ids: "CW122 CW082",
-        why: "createContainer always makes a container; until it is applied, the reference judges later requests by its flag",
+        why: "createContainer always makes a container; until it is applied, ZooKeeper validates later requests by its flag",
         script: container_by_another_flag,
         // ZooKeeper returns -108 or succeeds, depending on a race between its threads.
         reference: Expected { present: &["reply xid=1 zxid=0x2 err=0", "reply xid=2 zxid=0x3 err="], absent: &[] },
@@ -100,7 +100,7 @@ pub const ALL: &[Departure] = &[
     Departure {
         name: "a_null_id_in_an_acl_is_malformed_as_others_are",
         ids: "CW149",
-        why: "the reference asks the scheme before it looks whether there is an id, and stumbles: -5",
+        why: "ZooKeeper calls the scheme before it checks for a missing ID, and fails with -5",
         script: null_id_in_acl,
         reference: Expected { present: &["reply xid=1 zxid=0x2 err=-5"], absent: &["err=-114"] },
         ours: Expected { present: &["reply xid=1 zxid=0x2 err=-114"], absent: &["err=-5"] },

@@ -199,7 +199,7 @@ fn copy_files(server: &Server, to: &Path) -> Outcome<()> {
 
 /// Runs the Java client that sends one of each request.
 fn run_client(kind: &ServerKind, address: SocketAddr, what: &str) -> Outcome<()> {
-    let ServerKind::Java { version, script } = kind else { return Err("only the reference can be captured".into()) };
+    let ServerKind::Java { version, script } = kind else { return Err("only ZooKeeper can be captured".into()) };
     let classpath = Command::new(script).args([version, "--classpath"]).output().map_err(text("run", script))?;
     let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("golden/GoldenClient.java");
     let output = Command::new("java")

@@ -14,7 +14,7 @@ oxkeeper-files: one server is killed while it writes, the other opens its files;
   --from N           number of the first round, to see one again (0)
   --jobs N           rounds at a time: 1 is all there is (1)
   --only WHICH       to-reference or to-candidate; both without it
-  --stories          instead: directories that single releases leave, opened by the reference and by the candidate
+  --stories          instead: directories that single releases leave, opened by ZooKeeper and by the candidate
   --story NAME       one of them
   --reference WHAT   java:VERSION, or a command with {conf} for the path of its zoo.cfg (java:3.9.5)
   --candidate WHAT   the same; default: target/release/oxkeeper server {conf}

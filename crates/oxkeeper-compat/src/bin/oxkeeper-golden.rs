@@ -5,10 +5,10 @@ use oxkeeper_compat::servers::workspace_root;
 use std::process::ExitCode;
 
 const USAGE: &str = "\
-oxkeeper-golden [VERSION ...]: captures records, transaction logs and snapshots of the reference (3.9.5 unless named)
+oxkeeper-golden [VERSION ...]: captures records, transaction logs and snapshots of ZooKeeper (3.9.5 unless named)
 
 Writes crates/oxkeeper-proto/tests/golden/VERSION and crates/oxkeeper-storage/tests/golden/VERSION anew. Needs a JDK and
-the script that starts the reference: tests/reference/zookeeper, or the one that OXKEEPER_REFERENCE names.";
+the script that starts ZooKeeper: tests/reference/zookeeper, or the one that OXKEEPER_REFERENCE names.";
 
 fn main() -> ExitCode {
     let mut versions: Vec<String> = std::env::args().skip(1).collect();
