@@ -62,7 +62,7 @@ impl Ensemble {
     ) -> Ensemble {
         Ensemble {
             transfer: Transfer::new(&options),
-            failover: Failover::new(keep_connections),
+            failover: Failover::new(keep_connections, &options),
             consensus: Consensus::new(Zab::with_features(options, features, durable, now), now),
             proposals: VecDeque::new(),
             replacement: None,
@@ -151,6 +151,9 @@ impl Ensemble {
                 out.send_packet(link, packet);
             }
             Output::CloseLink { link, why } => {
+                if why == LinkEnd::Silent {
+                    self.failover.on_silent_peer(cx.now.monotonic);
+                }
                 self.freezes.retain(|waiting| *waiting != link);
                 out.peers.push(PeerOutput::CloseLink { link, why });
             }
@@ -184,7 +187,9 @@ impl Ensemble {
     fn advertise_capabilities(&self, packet: &mut Packet) {
         const FLAGS: i32 = extension::TRANSFER | extension::FAILOVER | space::CAPABILITY;
         match packet {
-            Packet::FollowerInfo { info, .. } | Packet::ObserverInfo { info, .. } => info.protocol_version |= FLAGS,
+            Packet::FollowerInfo { info, .. } | Packet::ObserverInfo { info, .. } => {
+                info.protocol_version |= FLAGS | oxkeeper_zab::TRUNCATES_ACROSS_EPOCHS;
+            }
             Packet::LeaderInfo { protocol_version, .. } => {
                 *protocol_version |= if self.consensus.is_learner() { extension::FAILOVER } else { FLAGS };
             }
@@ -356,8 +361,11 @@ impl Ensemble {
             return;
         }
         let from_leader = self.zab().leader_link() == Some(link);
-        if from_leader && let Err(why) = self.decode_proposal(cx, service, &packet) {
-            return self.reject(cx, service, link, why);
+        if from_leader {
+            self.failover.on_leader_packet(cx.now.monotonic);
+            if let Err(why) = self.decode_proposal(cx, service, &packet) {
+                return self.reject(cx, service, link, why);
+            }
         }
         if self.zab().is_observer_master() && self.relay(cx, service, link, &packet) {
             return;

@@ -11,10 +11,10 @@ use crate::service::Service;
 use crate::step::Step;
 use oxkeeper_proto::txn::{Txn, TxnEntry};
 use oxkeeper_types::{Epoch, ErrorCode, Millis, Xid};
-use oxkeeper_zab::{LinkId, RoleChange};
+use oxkeeper_zab::{LinkId, RoleChange, ZabOptions};
 
 /// The longest hold, or one tick if that is longer. A connection with a short session timeout is closed earlier.
-const HOLD_MAX: Millis = Millis(2000);
+pub(crate) const HOLD_MAX: Millis = Millis(2000);
 /// The most bytes of requests and transactions that a hold keeps in memory.
 const HOLD_BYTES_MAX: usize = 64 << 20;
 
@@ -98,13 +98,41 @@ pub(crate) struct Failover {
     is_drained: bool,
     /// The leader's next SYNC responds to the barrier, even if the hold has ended.
     awaits_barrier: bool,
+    /// `syncLimit`
+    silence_max: Millis,
+    /// On a learner: when the leader's last packet arrived.
+    heard_at: Option<Millis>,
+    /// When a peer last timed out.
+    timed_out_at: Option<Millis>,
     hold: Option<Hold>,
 }
 
 impl Failover {
-    pub fn new(is_enabled: bool) -> Failover {
-        let (position, logged_after, last_known, hold) = Default::default();
-        Failover { is_enabled, position, logged_after, last_known, is_drained: false, awaits_barrier: false, hold }
+    pub fn new(is_enabled: bool, options: &ZabOptions) -> Failover {
+        let (position, logged_after, last_known, is_drained, awaits_barrier, heard_at, timed_out_at, hold) =
+            Default::default();
+        let silence_max = Millis(options.tick.0 * i64::from(options.sync_limit));
+        Failover {
+            is_enabled,
+            position,
+            logged_after,
+            last_known,
+            is_drained,
+            awaits_barrier,
+            silence_max,
+            heard_at,
+            timed_out_at,
+            hold,
+        }
+    }
+
+    #[inline]
+    pub fn on_leader_packet(&mut self, now: Millis) {
+        self.heard_at = Some(now);
+    }
+
+    pub fn on_silent_peer(&mut self, now: Millis) {
+        self.timed_out_at = Some(now);
     }
 
     /// Whether this server, as the leader, logs session moves.
@@ -148,22 +176,28 @@ impl Failover {
     fn on_leader_lost(&mut self, cx: &mut Step, service: &mut Service) {
         let (are_moves_logged, is_drained) = (self.logged_after.take().is_some(), std::mem::take(&mut self.is_drained));
         self.awaits_barrier = false;
-        let left = self.position.take();
+        let (left, heard_at, now) = (self.position.take(), self.heard_at.take(), cx.now.monotonic);
         if let Some(hold) = &mut self.hold {
             hold.stage = Stage::Electing;
             return;
         }
         let Some(left) = left else { return };
-        let event = if is_drained || (self.is_enabled && are_moves_logged) {
-            let (since, limit) = (cx.now.monotonic, HOLD_MAX.max(service.options.tick));
-            self.hold = Some(Hold { since, deadline: since + limit, left, stage: Stage::Electing });
-            service.clients.suspend(cx, service.flight.transactions());
-            FailoverEvent::Began
-        } else {
-            let reason = if self.is_enabled { DisconnectReason::Unsupported } else { DisconnectReason::Disabled };
-            FailoverEvent::Closed { held: Millis(0), reason }
+        // A server that is cut off has responded to pings that the leader never saw. Like ZooKeeper, it must let its
+        // clients go within `syncLimit`, or their sessions expire before they can move.
+        let last_contact =
+            heard_at.unwrap_or(if self.timed_out_at == Some(now) { now - self.silence_max } else { now });
+        let deadline = (now + HOLD_MAX.max(service.options.tick)).min(last_contact + self.silence_max);
+        let reason = match () {
+            () if !is_drained && !self.is_enabled => DisconnectReason::Disabled,
+            () if !is_drained && !are_moves_logged => DisconnectReason::Unsupported,
+            () if deadline <= now => DisconnectReason::Timeout,
+            () => {
+                self.hold = Some(Hold { since: now, deadline, left, stage: Stage::Electing });
+                service.clients.suspend(cx, service.flight.transactions());
+                return cx.signals.failover_events.push(FailoverEvent::Began);
+            }
         };
-        cx.signals.failover_events.push(event);
+        cx.signals.failover_events.push(FailoverEvent::Closed { held: Millis(0), reason });
     }
 
     /// Precedes NEWLEADER, from a leader or an observer master.

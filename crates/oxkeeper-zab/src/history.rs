@@ -74,9 +74,10 @@ impl History {
     }
 
     /// Drops old entries that exceed the limits. Runs at the end of a step.
-    pub fn trim(&mut self) {
+    pub fn trim(&mut self, limits_count: bool) {
+        let count_max = if limits_count { self.offered_max } else { usize::MAX };
         let settled = std::mem::replace(&mut self.settled, self.offered);
-        while (self.entries.len() > self.offered_max || self.bytes > BYTES_MAX) && self.entries[0].0 <= settled {
+        while (self.entries.len() > count_max || self.bytes > BYTES_MAX) && self.entries[0].0 <= settled {
             if self.bytes < self.retained_bytes {
                 break;
             }
@@ -136,9 +137,9 @@ mod tests {
     fn only_what_was_committed_a_step_ago_is_dropped() {
         let mut h = history(5, 2);
         h.offer(Zxid(0x1_0000_0004));
-        h.trim();
+        h.trim(true);
         assert_eq!(h.entries_after(Zxid(0)).count(), 5, "perhaps not applied yet");
-        h.trim();
+        h.trim(true);
         assert_eq!((h.after(), h.entries_after(Zxid(0)).count()), (Zxid(0x1_0000_0003), 2));
     }
 
@@ -163,12 +164,12 @@ mod tests {
         let txn = Bytes::from(vec![0; 1 << 20]);
         let mut h = History::found(Zxid(1), Zxid(0), vec![(Zxid(1), txn.clone())], 500);
         (2..=100).for_each(|n| h.append(Zxid(n), txn.clone()));
-        h.trim();
+        h.trim(true);
         assert_eq!(h.outstanding(), 100);
         h.truncate(Zxid(90));
         h.offer(Zxid(90));
-        h.trim();
-        h.trim();
+        h.trim(true);
+        h.trim(true);
         assert_eq!((h.after(), h.bytes), (Zxid(90 - 32), BYTES_MAX));
         h.reset(Zxid(200));
         assert_eq!(h.bytes, 0);

@@ -3,7 +3,7 @@
 use oxkeeper_proto::election::Notification;
 use oxkeeper_proto::quorum::Packet;
 use oxkeeper_types::persist::{Persisted, TxnBytes};
-use oxkeeper_types::{ServerId, Zxid};
+use oxkeeper_types::{Millis, ServerId, Zxid};
 
 /// A connection on the quorum port, at either end. The I/O layer assigns IDs that are unique within the process.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
@@ -23,6 +23,8 @@ pub enum Event {
     SwitchLeader { leader: ServerId },
     /// Leader transfer: starts an election if the designated leader has not proposed an epoch, instead of waiting for `initLimit`.
     AbandonSwitch,
+    /// Until then, the window is limited only by its size, so that learners that are late for an election still get a DIFF.
+    KeepHistory { until: Millis },
     /// Ends the current role without starting an election, because the server is about to stop.
     Retire,
     /// The local history is wrong: ends the role and requests a snapshot from the next leader. With `abstain`, the server is

@@ -59,4 +59,5 @@ pub use input::{Event, Input, LinkId};
 pub use options::{Durable, Features, ZabOptions};
 pub use output::{LinkEnd, Members, Notice, Output, Outputs, RoleChange};
 pub use report::{LearnerReport, Phase, Standing, ZabReport};
+pub use sync_plan::TRUNCATES_ACROSS_EPOCHS;
 pub use zab::Zab;

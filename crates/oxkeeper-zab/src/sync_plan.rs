@@ -9,6 +9,9 @@ use oxkeeper_types::persist::TxnBytes;
 
 use crate::history::History;
 
+/// A bit of a learner's protocol version: it prefers TRUNC to SNAP even if a later epoch follows the truncation point.
+pub const TRUNCATES_ACROSS_EPOCHS: i32 = 0x4;
+
 /// How a synchronisation starts. The remaining committed transactions follow as PROPOSAL and COMMIT pairs.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum SyncPlan {
@@ -29,6 +32,8 @@ pub(crate) struct Means {
     pub force_snapshot: bool,
     /// The log on disk may be read.
     pub log: bool,
+    /// The learner has set [`TRUNCATES_ACROSS_EPOCHS`].
+    pub across_epochs: bool,
 }
 
 /// Chooses from what is in memory.
@@ -51,13 +56,13 @@ pub(crate) fn choose(history: &History, learner_last: Zxid, means: Means) -> Syn
         return if is_epoch_start || !is_in_logs(offered) { SyncPlan::Snap } else { SyncPlan::Trunc { to: offered } };
     }
     if learner_last >= history.after() {
-        return inside(history, learner_last, is_epoch_start);
+        return inside(history, learner_last, means);
     }
     if means.log { SyncPlan::ReadLog } else { SyncPlan::Snap }
 }
 
 /// The learner's last zxid falls into the span of what is in memory.
-fn inside(history: &History, learner_last: Zxid, is_epoch_start: bool) -> SyncPlan {
+fn inside(history: &History, learner_last: Zxid, means: Means) -> SyncPlan {
     let mut previous = history.after();
     for (zxid, _) in history.offered_entries() {
         if *zxid > learner_last {
@@ -66,14 +71,17 @@ fn inside(history: &History, learner_last: Zxid, is_epoch_start: bool) -> SyncPl
         previous = *zxid;
     }
     let next = history.entries_after(learner_last).next().map(|(zxid, _)| *zxid);
-    if previous == learner_last || is_epoch_start {
+    if previous == learner_last || learner_last.counter() == 0 {
         return SyncPlan::Diff { after: learner_last };
     }
     // The learner has a transaction that was never committed.
-    match next {
-        Some(next) if next.epoch() == learner_last.epoch() && is_in_logs(previous) => SyncPlan::Trunc { to: previous },
-        // ZooKeeper cannot truncate across epochs (QP071).
-        _ => SyncPlan::Snap,
+    // It has all earlier ones of its epoch, so it has `previous` if that is one. ZooKeeper does not use this (QP071).
+    let has_previous = means.across_epochs && previous.epoch() == learner_last.epoch();
+    let is_same_epoch = next.is_some_and(|next| next.epoch() == learner_last.epoch());
+    if (is_same_epoch || has_previous) && is_in_logs(previous) {
+        SyncPlan::Trunc { to: previous }
+    } else {
+        SyncPlan::Snap
     }
 }
 
@@ -91,7 +99,7 @@ pub(crate) fn choose_with_log(
     older: Option<&[(Zxid, TxnBytes)]>,
     force_snapshot: bool,
 ) -> SyncPlan {
-    let plan = choose(history, learner_last, Means { force_snapshot, log: true });
+    let plan = choose(history, learner_last, Means { force_snapshot, log: true, across_epochs: false });
     if plan != SyncPlan::ReadLog {
         return plan;
     }

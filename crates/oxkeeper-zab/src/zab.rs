@@ -55,6 +55,8 @@ pub struct Zab {
     failed_leaders: FailedLeaders,
     /// The versions of the active and the proposed membership in the last [`Output::Members`].
     members_reported: (Zxid, Option<Zxid>),
+    /// See [`Event::KeepHistory`].
+    keeps_history_until: Option<Millis>,
     /// A scratch buffer, reused between steps.
     logged: Vec<Zxid>,
 }
@@ -92,6 +94,7 @@ impl Zab {
             failed_attempts: 0,
             failed_leaders,
             members_reported,
+            keeps_history_until: None,
             logged: Vec::new(),
         }
     }
@@ -108,6 +111,7 @@ impl Zab {
             Event::Oracle { is_granted } => self.on_oracle_response(now, is_granted, ordered),
             Event::SwitchLeader { leader } => self.on_switch_leader(now, leader, ordered),
             Event::AbandonSwitch => self.on_abandon_switch(now, ordered),
+            Event::KeepHistory { until } => self.keeps_history_until = Some(until),
             Event::Retire => self.on_retire(now, ordered),
             Event::RequestSnapshot { abstain } => out.repair_started |= self.start_repair(now, abstain, ordered),
         }
@@ -181,7 +185,7 @@ impl Zab {
         }
         self.report_members(out);
         self.core.disk.keep_time(now);
-        self.core.history.trim();
+        self.core.history.trim(self.keeps_history_until.is_none_or(|until| now >= until));
     }
 
     fn report_members(&mut self, out: &mut Vec<Output>) {

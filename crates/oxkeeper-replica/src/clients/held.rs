@@ -2,8 +2,8 @@
 
 use crate::input::Input;
 use oxkeeper_proto::quorum::Packet;
-use oxkeeper_types::Id;
-use std::collections::VecDeque;
+use oxkeeper_types::{ConnId, Id};
+use std::collections::{BTreeSet, VecDeque};
 
 /// Limits the held requests of learners. Their links cannot be stalled like a client's, because they also carry ACKs and PINGs.
 const LEARNER_BYTES_MAX: usize = 8 << 20;
@@ -14,6 +14,8 @@ pub(crate) struct Held {
     inputs: VecDeque<Input>,
     /// The size of the learners' packets in `inputs`.
     learner_bytes: usize,
+    /// Closed connections. Their handshakes are not replayed, which could take a session from its current connection.
+    closed: BTreeSet<ConnId>,
 }
 
 impl Held {
@@ -45,13 +47,20 @@ impl Held {
         inputs.into_iter().rev().for_each(|input| self.inputs.push_front(input));
     }
 
+    /// Returns false if the connection was known to be closed.
+    pub(super) fn cancel_handshake(&mut self, conn: ConnId) -> bool {
+        self.closed.insert(conn)
+    }
+
     pub(super) fn take(&mut self) -> VecDeque<Input> {
-        std::mem::take(self).inputs
+        let Held { mut inputs, closed, .. } = std::mem::take(self);
+        inputs.retain(|input| !matches!(input, Input::Connect { conn, .. } if closed.contains(conn)));
+        inputs
     }
 
     pub(super) fn take_learner_packets(&mut self) -> VecDeque<Input> {
-        let (packets, own) = self.take().into_iter().partition(|input| matches!(input, Input::Peer(_)));
-        self.inputs = own;
+        let (packets, own) = self.inputs.drain(..).partition(|input| matches!(input, Input::Peer(_)));
+        (self.inputs, self.learner_bytes) = (own, 0);
         packets
     }
 }

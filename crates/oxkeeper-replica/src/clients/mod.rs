@@ -265,6 +265,11 @@ impl Clients {
         }
         let is_client = matches!(input, Input::Submit(_) | Input::Connect { .. } | Input::Disconnected { .. });
         if is_client && (self.is_holding() || !self.held.is_empty()) {
+            match &input {
+                Input::Connect { conn, request } => self.limit_wait(*conn, Millis(request.timeout_ms.into()), now),
+                Input::Disconnected { conn } => drop(self.held.cancel_handshake(*conn)),
+                _ => {}
+            }
             self.hold(input);
             return None;
         }

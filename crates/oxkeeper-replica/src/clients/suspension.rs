@@ -4,7 +4,7 @@
 //! uncommitted ones, but their watch events and responses are deferred until the next leader has committed them. Requests
 //! that the history does not hold by then are submitted again.
 
-use super::forwarded::Handshake;
+use super::forwarded::{Forwarded, Handshake};
 use super::{Clients, OwnWrite, Upstream};
 use crate::failover::is_move_record;
 use crate::input::{Input, Now};
@@ -16,6 +16,7 @@ use crate::step::Step;
 use oxkeeper_proto::client::ConnectRequest;
 use oxkeeper_tree::{Applied, Change};
 use oxkeeper_types::{ConnId, Millis, OpCode, SessionId, Zxid};
+use std::collections::BTreeSet;
 
 /// A client pings after a third of its session timeout, and gives up on a silent server after two thirds. A hold of at
 /// most a quarter therefore ends first, and leaves the client time to find another server.
@@ -27,8 +28,8 @@ pub(super) struct Suspension {
     visible: Zxid,
     /// In zxid order.
     deferred: Vec<Deferred>,
-    /// When each connection is closed, latest first.
-    deadlines: Vec<(Millis, ConnId)>,
+    /// When each connection is closed, and whether it waits for its handshake.
+    deadlines: BTreeSet<(Millis, ConnId, bool)>,
     timed_out: usize,
     bytes: usize,
 }
@@ -62,12 +63,27 @@ impl Clients {
             self.sessions.restart(std::iter::empty(), now);
         }
         self.held.push_front(self.local.take_unsent().into_iter().map(Input::Submit).collect());
-        let deadline = |(conn, timeout): (ConnId, Millis)| (now + Millis(timeout.0 / TIMEOUT_DIVISOR), conn);
-        let mut deadlines: Vec<_> = self.sessions.timeouts().map(deadline).collect();
-        deadlines.sort_unstable_by(|a, b| b.cmp(a));
+        let deadline = |(conn, timeout): (ConnId, Millis)| (now + Millis(timeout.0 / TIMEOUT_DIVISOR), conn, false);
+        let deadlines = self.sessions.timeouts().map(deadline).collect();
         let (visible, bytes) = (cx.tree.last_processed(), self.sessions.unanswered_bytes());
         self.suspension = Some(Suspension { visible, deferred: Vec::new(), deadlines, timed_out: 0, bytes });
+        for (_, Handshake { conn, timeout, .. }) in self.handshakes(&self.forwarded) {
+            self.limit_wait(conn, timeout, cx.now);
+        }
         self.serve(Mode::Looking, cx.out);
+    }
+
+    /// The handshakes that wait for the leader, each with the session that it resumes, if any.
+    fn handshakes(&self, forwarded: &Forwarded) -> Vec<(SessionId, Handshake)> {
+        let creations = forwarded.creations().into_iter().filter(|new| self.sessions.session_of(new.conn).is_some());
+        creations.map(|handshake| (SessionId::NONE, handshake)).chain(forwarded.revalidations()).collect()
+    }
+
+    /// Sets the deadline of a connection that waits for its handshake.
+    pub(super) fn limit_wait(&mut self, conn: ConnId, timeout: Millis, now: Now) {
+        if let Some(suspension) = &mut self.suspension {
+            suspension.deadlines.insert((now.monotonic + Millis(timeout.0 / TIMEOUT_DIVISOR), conn, true));
+        }
     }
 
     /// Keeps a transaction for [`Clients::take_deferred`].
@@ -94,14 +110,15 @@ impl Clients {
     }
 
     pub(super) fn next_suspension_deadline(&self) -> Option<Millis> {
-        self.suspension.as_ref()?.deadlines.last().map(|(deadline, _)| *deadline)
+        self.suspension.as_ref()?.deadlines.first().map(|(deadline, ..)| *deadline)
     }
 
     /// Closes the connections that cannot wait any longer.
     pub(super) fn close_overdue(&mut self, now: Now, out: &mut Outputs) {
         let Some(suspension) = &mut self.suspension else { return };
-        while let Some((_, conn)) = suspension.deadlines.pop_if(|(deadline, _)| *deadline <= now.monotonic) {
-            if self.sessions.session_of(conn).is_some() {
+        while let Some(&(_, conn, is_handshake)) = suspension.deadlines.first().filter(|due| due.0 <= now.monotonic) {
+            suspension.deadlines.pop_first();
+            if (is_handshake || self.sessions.session_of(conn).is_some()) && self.held.cancel_handshake(conn) {
                 self.sessions.disconnected(conn);
                 out.close(conn, CloseReason::NotServing);
                 suspension.timed_out += 1;
@@ -142,9 +159,7 @@ impl Clients {
     pub fn resume(&mut self, cx: &mut Step) {
         self.sessions.close_stale(cx.out);
         let (forwarded, mut inputs) = (std::mem::take(&mut self.forwarded), Vec::new());
-        let creations = forwarded.creations().into_iter().filter(|new| self.sessions.session_of(new.conn).is_some());
-        let handshakes = creations.map(|handshake| (SessionId::NONE, handshake)).chain(forwarded.revalidations());
-        for (session, Handshake { conn, timeout, read_only }) in handshakes {
+        for (session, Handshake { conn, timeout, read_only }) in self.handshakes(&forwarded) {
             let request = ConnectRequest {
                 protocol_version: 0,
                 last_zxid_seen: Zxid::ZERO,

@@ -262,6 +262,21 @@ fn handshake_in_flight_is_replayed_or_closed() {
 }
 
 #[test]
+fn abandoned_or_overdue_handshake_is_not_replayed() {
+    let mut follower = Follower::new();
+    follower.connect(2);
+    follower.suspend();
+    assert!(follower.is_held(Input::Connect { conn: ConnId(3), request: resume() }));
+    assert!(follower.is_held(Input::Disconnected { conn: ConnId(3) }));
+    follower.now.monotonic = Millis(2250);
+    assert!(follower.is_held(Input::Connect { conn: ConnId(4), request: resume() }));
+    assert_eq!(follower.run(Clients::expire), ["close 2 NotServing"]);
+    follower.enter(FOLLOWING);
+    follower.resume();
+    assert_eq!(follower.released(), ["disconnected 3", "connect 4"]);
+}
+
+#[test]
 fn suspended_connection_closes_after_a_quarter_of_its_timeout() {
     let mut follower = Follower::new();
     follower.suspend();

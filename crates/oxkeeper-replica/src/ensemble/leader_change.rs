@@ -2,7 +2,7 @@
 
 use super::Ensemble;
 use crate::extension::Message;
-use crate::failover::DisconnectReason;
+use crate::failover::{DisconnectReason, HOLD_MAX};
 use crate::input::{self, Now, Submitted};
 use crate::output::Outputs;
 use crate::service::Service;
@@ -44,6 +44,9 @@ impl Ensemble {
     pub fn advance_failover(&mut self, cx: &mut Step, service: &mut Service, watches: &mut WatchTable) {
         if !service.flight.has_due() && self.failover.advance(cx, &self.consensus, &mut service.clients) {
             service.resume(cx, watches);
+            // Other servers may still hold their connections, which a snapshot would close.
+            let until = cx.now.monotonic + HOLD_MAX.max(service.options.tick);
+            self.drive(cx, service, Event::KeepHistory { until });
             self.transfer.wake(cx.now, &service.clients);
         }
     }

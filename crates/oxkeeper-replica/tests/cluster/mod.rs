@@ -87,6 +87,8 @@ pub struct Cluster {
     pub legacy: Vec<i64>,
     /// A server that accepts connections and processes nothing.
     pub frozen: Option<i64>,
+    /// A server that receives nothing from its peers.
+    pub isolated: Option<i64>,
 }
 
 pub fn ensemble(voters: i64, observers: i64) -> Ensemble {
@@ -120,6 +122,7 @@ impl Cluster {
             links_closed: 0,
             legacy: Vec::new(),
             frozen: None,
+            isolated: None,
         }
     }
 
@@ -265,7 +268,7 @@ impl Cluster {
     }
 
     pub fn input(&mut self, id: i64, input: Input) {
-        if self.frozen == Some(id) {
+        if self.frozen == Some(id) || (self.isolated == Some(id) && matches!(input, Input::Peer(_))) {
             return;
         }
         let mut out = Effects::default();

@@ -191,6 +191,33 @@ fn isolated_server_responds_to_nothing_and_closes_at_the_deadline() {
 }
 
 #[test]
+fn server_that_is_cut_off_lets_its_clients_go_within_sync_limit() {
+    for is_leader in [false, true] {
+        let (mut c, leader) = keeping(3, 0, |c, _| c.options.session_timeout_min = Millis(60_000));
+        let id = if is_leader { leader } else { 1 };
+        let conn = c.client(id);
+        c.run_until("delivery", Cluster::is_idle);
+        c.isolated = Some(id);
+        assert_eq!(close_reason(&mut c, id, conn), DisconnectReason::Timeout);
+        assert!(!c.servers[&id].signals.failover_events.contains(&FailoverEvent::Began));
+    }
+}
+
+#[test]
+fn late_observer_gets_a_diff_beyond_commit_log_count() {
+    let (mut c, leader) = keeping(3, 1, |_, _| {});
+    let (conn, observed) = (c.client(1), c.client(4));
+    c.run_until("delivery", Cluster::is_idle);
+    c.kill(leader);
+    c.run_until("the hold", |c| c.mode(4) == Mode::Looking);
+    c.frozen = Some(4);
+    (1..=600).for_each(|xid| write(&mut c, 1, conn, xid));
+    assert_eq!(xids(&mut c, 1, conn, 600).len(), 600);
+    c.frozen = None;
+    assert_eq!(sync(&mut c, 4, observed), 0);
+}
+
+#[test]
 fn connections_close_if_a_leader_logs_no_moves_or_the_key_is_off() {
     use DisconnectReason::{Disabled, Unsupported};
     // Server 3 leads first, and then server 2.

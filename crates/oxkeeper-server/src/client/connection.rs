@@ -10,7 +10,7 @@ use super::port::ClientPort;
 #[doc(hidden)]
 pub use super::protocol::Phase;
 use super::protocol::Protocol;
-use super::requests::End;
+use super::requests::{End, is_held};
 use super::sasl::Exchange;
 use crate::observability::metrics::bump;
 use crate::shared::connection::handle::{ConnectionHandle, Notice};
@@ -168,6 +168,10 @@ impl Connection {
     }
 
     fn take_rounds(&mut self, port: &ClientPort, scratch: &mut Buffers) -> Turn {
+        // The client may have resumed its session elsewhere, so the core must not replay this handshake.
+        if self.peer_closed && self.protocol.phase() == Phase::Handshaking && is_held(port) {
+            self.finish(port, End::Because("closed by the client while this server had no leader".into()));
+        }
         for _ in 0..ROUNDS_MAX {
             if let Err(error) = self.sender.send_unsent() {
                 return self.on_write_error(&error);

@@ -51,7 +51,7 @@ impl Reading<'_> {
 
 /// Without a leader no request gets a response, so that no client trusts its session for longer than with ZooKeeper. The
 /// core closes or wakes the connection when the hold ends.
-fn is_held(port: &ClientPort) -> bool {
+pub(super) fn is_held(port: &ClientPort) -> bool {
     port.serving.role() == Mode::Looking
 }
 

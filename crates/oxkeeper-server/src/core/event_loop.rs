@@ -353,10 +353,8 @@ impl<R: CoreReplica + 'static> EventLoop<R> {
                 Control::Serve { mode } => {
                     self.share.serving.mode.set(mode);
                     self.share.metrics.core.proposals.reset();
-                    // Requests have waited in the connections that stayed open without a leader.
-                    if mode != Mode::Looking {
-                        links.iter().for_each(|(conn, link)| dirty[link.thread].push(*conn));
-                    }
+                    // Connections wait while there is no leader.
+                    links.iter().for_each(|(conn, link)| dirty[link.thread].push(*conn));
                     continue;
                 }
                 Control::Snapshot { image, zxid } => {

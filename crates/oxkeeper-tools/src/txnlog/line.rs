@@ -13,7 +13,7 @@ const HEADER_BYTES: usize = 32;
 /// The line for a transaction, including its newline.
 pub fn line(body: &Bytes, dates: &Dates) -> Result<String, DecodeError> {
     let mut r = Reader::unbounded(body);
-    let (session, cxid, zxid, time, number) = (r.long()?, r.int()?, r.long()?, r.long()?, r.int()?);
+    let (session, cxid, zxid, time, number) = (r.long()?, i64::from(r.int()?), r.long()?, r.long()?, r.int()?);
     let fields = if number == OpCode::Multi.number() { multi(&body[HEADER_BYTES..])? } else { fields(body)? };
     let (when, name) = (dates.short_with_zone(time), op_name(number));
     let mut line = format!("{when} session 0x{session:x} cxid 0x{cxid:x} zxid 0x{zxid:x} {name} {fields}");

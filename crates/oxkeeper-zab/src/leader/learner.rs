@@ -8,6 +8,8 @@ use crate::misbehaved::Misbehaved;
 pub(super) struct Learner {
     pub id: ServerId,
     pub observer: bool,
+    /// See [`crate::TRUNCATES_ACROSS_EPOCHS`].
+    pub truncates_across_epochs: bool,
     /// The time of the last packet or change of state.
     pub heard: Millis,
     /// The highest ACK, which covers all earlier proposals. ZooKeeper 3.8 acknowledges outstanding proposals before
@@ -60,7 +62,14 @@ pub(super) struct Progress {
 
 impl Learner {
     pub fn new(id: ServerId, observer: bool, now: Millis) -> Learner {
-        Learner { id, observer, heard: now, acked: Zxid::ZERO, state: State::Introduced }
+        Learner {
+            id,
+            observer,
+            truncates_across_epochs: false,
+            heard: now,
+            acked: Zxid::ZERO,
+            state: State::Introduced,
+        }
     }
 
     /// Whether it receives live proposals and commits.

@@ -225,7 +225,8 @@ impl Leader {
         for earlier in earlier {
             self.close(earlier, LinkEnd::Replaced, out);
         }
-        self.learners.insert(link, Learner::new(id, observer, now));
+        let truncates_across_epochs = info.protocol_version & crate::TRUNCATES_ACROSS_EPOCHS != 0;
+        self.learners.insert(link, Learner { truncates_across_epochs, ..Learner::new(id, observer, now) });
         if let Phase::Discovery(discovery) = &mut self.phase {
             discovery.on_introduced(id, !counts || !is_member, if epoch_counts { accepted } else { Epoch(0) });
             discovery.agree(core, now, out);

@@ -56,7 +56,8 @@ impl Leader {
             })
             .collect();
         for (link, last) in waiting {
-            let means = Means { force_snapshot: core.options.force_snapshot_sync, log: core.options.sync_from_disk };
+            let (force_snapshot, log) = (core.options.force_snapshot_sync, core.options.sync_from_disk);
+            let means = Means { force_snapshot, log, across_epochs: self.learners[&link].truncates_across_epochs };
             let plan = sync_plan::choose(&core.history, last, means);
             self.carry_out(core, now, Planned { link, last, plan, older: &[] }, out);
         }

@@ -159,7 +159,11 @@ impl Master {
             _ => None,
         };
         for (link, last) in self.observers.iter().filter_map(ready).collect::<Vec<_>>() {
-            let means = Means { force_snapshot: core.options.force_snapshot_sync, log: core.options.sync_from_disk };
+            let means = Means {
+                force_snapshot: core.options.force_snapshot_sync,
+                log: core.options.sync_from_disk,
+                across_epochs: false,
+            };
             let state = self.synchronise(core, link, last, sync_plan::choose(&core.history, last, means), &[], out);
             self.enter(link, state, now);
         }

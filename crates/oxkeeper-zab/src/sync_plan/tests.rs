@@ -16,7 +16,8 @@ fn history() -> History {
     history
 }
 
-const ALL: Means = Means { force_snapshot: false, log: true };
+const ALL: Means = Means { force_snapshot: false, log: true, across_epochs: false };
+const ACROSS: Means = Means { across_epochs: true, ..ALL };
 
 #[test]
 fn plans_match_zookeeper_cases() {
@@ -33,6 +34,8 @@ fn plans_match_zookeeper_cases() {
         ("QP069 start of an epoch without transactions", z(2, 0), ALL, after(z(2, 0))),
         ("QP071 a transaction of an older epoch that we have not", z(1, 7), ALL, SyncPlan::Snap),
         ("QP071 the same, of an epoch that we have nothing of", z(2, 5), ALL, SyncPlan::Snap),
+        ("the surplus of a deposed leader", z(1, 7), ACROSS, SyncPlan::Trunc { to: z(1, 6) }),
+        ("... but not without a common transaction of its epoch", z(2, 5), ACROSS, SyncPlan::Snap),
         ("QP064 older than memory", z(1, 1), ALL, SyncPlan::ReadLog),
         ("QP066 older than memory, log switched off", z(1, 1), Means { log: false, ..ALL }, SyncPlan::Snap),
         ("BG018 without any transaction", Zxid::ZERO, ALL, SyncPlan::Snap),
