@@ -65,3 +65,18 @@ fn multi(record: &[u8]) -> Result<String, DecodeError> {
     })?;
     Ok(parts.join(";"))
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use oxkeeper_proto::txn::{Txn, TxnEntry, TxnHeader};
+    use oxkeeper_types::{SessionId, Zxid};
+
+    #[test]
+    fn negative_cxid_is_printed_as_a_long() {
+        let (header, mut body) = (TxnHeader { session: SessionId(7), cxid: -1, zxid: Zxid(9), time: 0 }, Vec::new());
+        TxnEntry { header, txn: Txn::Error { code: -118 }, digest: None }.write(&mut body);
+        let line = line(&body.into(), &Dates::utc()).unwrap();
+        assert!(line.ends_with("session 0x7 cxid 0xffffffffffffffff zxid 0x9 error -118\n"), "{line}");
+    }
+}

@@ -47,9 +47,9 @@ fn describe(reason: DisconnectReason) -> (&'static str, &'static str) {
         DisconnectReason::Disabled => ("disabled", "keepConnectionsOnLeaderLoss is false"),
         DisconnectReason::Unsupported => (
             "unsupported",
-            "the old or the new leader runs ZooKeeper or an older release, or has keepConnectionsOnLeaderLoss=false",
+            "a leader or observer master runs ZooKeeper or an older release, or has keepConnectionsOnLeaderLoss=false",
         ),
-        DisconnectReason::Timeout => ("timeout", "no leader was found in time"),
+        DisconnectReason::Timeout => ("timeout", "this server has been without a leader for too long"),
         DisconnectReason::Overflow => ("overflow", "the waiting requests and missed transactions exceed 64 MiB"),
         DisconnectReason::Snapshot => ("snapshot", "this server's data is being replaced by a snapshot"),
         DisconnectReason::Uncertain => {
