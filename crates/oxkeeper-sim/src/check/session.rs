@@ -25,7 +25,7 @@ pub enum SessionActivity {
     OfClients(Vec<SessionId>),
     /// Activity reported by a learner.
     OfLearner(Vec<SessionId>),
-    /// A client requests to resume the session.
+    /// A client requests to resume the session, or a held request is replayed. The server may renew the session.
     Resumed(SessionId),
     Disconnected(ConnId),
     /// A tick, at which the replica checks for expiry.

@@ -7,7 +7,7 @@ use crate::check::{LearnerRequest, SessionActivity};
 use crate::old_learner::{OldLearner, Sent};
 use crate::points;
 use crate::swarm::RunOptions;
-use oxkeeper_proto::quorum::Packet;
+use oxkeeper_proto::quorum::{Packet, Revalidate};
 use oxkeeper_replica::output::PeerOutput;
 use oxkeeper_replica::report::{Report, WriteStats};
 use oxkeeper_replica::session::ExpiryBuckets;
@@ -15,7 +15,7 @@ use oxkeeper_replica::transfer::TransferEvent;
 use oxkeeper_replica::{Control, Effects, Event, Input, Now, Outputs, Replica, Setup, Signals, State, WatchTable};
 use oxkeeper_server::core::replica::CoreReplica;
 use oxkeeper_types::persist::{Persist, Persisted};
-use oxkeeper_types::{Epoch, Millis, Zxid};
+use oxkeeper_types::{Epoch, Millis, SessionId, Zxid};
 use oxkeeper_zab::{Input as ZabInput, LinkId, Members, ZabReport};
 
 /// What the checkers observe of a server.
@@ -77,6 +77,8 @@ pub struct Watched {
     old_learner: Option<(LinkId, OldLearner)>,
     old_learners: bool,
     fault_injector: FaultInjector,
+    /// The sessions of the inputs that the replica holds.
+    held_sessions: Vec<SessionId>,
     /// Signals that callers of the deprecated methods have yet to poll.
     pub(crate) unpolled: Signals,
 }
@@ -118,6 +120,7 @@ impl Watched {
             old_learner: None,
             old_learners: options.old_learners,
             fault_injector: FaultInjector::new(options.planted),
+            held_sessions: Vec::new(),
             unpolled: Signals::default(),
         }
     }
@@ -159,8 +162,9 @@ impl Watched {
         let asked = LearnerRequest::of(&input);
         let acked = ack_of(&input).map(|acked| (acked, self.committed()));
         let [persists, peers, controls] = lengths(&effects.io);
-        let held = self.replica.held_inputs();
+        let (held, session) = (self.replica.held_inputs(), session_of(&input));
         self.replica.handle(state, now, input, effects);
+        self.observe_replay(held, session);
         let out = &mut effects.io;
         if let Some(asked) = asked.as_ref().filter(|_| self.replica.held_inputs() > held) {
             self.observe(Observation::Held(asked.link()));
@@ -181,6 +185,19 @@ impl Watched {
             self.replica.handle(state, now, Input::Peer(ZabInput::Packet { link, packet }), effects);
             self.pass_old_learner(&mut effects.io, from[1]);
             self.report_outputs(&mut effects.io, from);
+        }
+    }
+
+    /// A held request or handshake renews its session again when it is replayed. `held` is the count before the step.
+    fn observe_replay(&mut self, held: usize, session: Option<SessionId>) {
+        match self.replica.held_inputs() {
+            0 => {
+                for session in std::mem::take(&mut self.held_sessions) {
+                    self.observe(Observation::Heard(SessionActivity::Resumed(session), None));
+                }
+            }
+            count if count > held => self.held_sessions.extend(session),
+            _ => {}
         }
     }
 
@@ -269,6 +286,19 @@ impl Watched {
                 kernel.crash_after(length);
             }
         });
+    }
+}
+
+/// The session of a request or handshake.
+fn session_of(input: &Input) -> Option<SessionId> {
+    match input {
+        Input::Submit(request) => Some(request.session),
+        Input::Connect { request, .. } => Some(request.session),
+        Input::Peer(ZabInput::Packet { packet: Packet::Request { request, .. }, .. }) => Some(request.session),
+        Input::Peer(ZabInput::Packet { packet: Packet::Revalidate(Revalidate::Ask { session, .. }), .. }) => {
+            Some(*session)
+        }
+        _ => None,
     }
 }
 
