@@ -243,7 +243,7 @@ impl Host {
             proposed: None,
             list_before: None,
             settings: None,
-            kept: None,
+            kept: (options.planted == Some(Mutant::OldListKept)).then(|| options.ensemble()),
         };
         host.replace_disk(FaultDisk::new());
         if options.begins_at > Zxid::ZERO {

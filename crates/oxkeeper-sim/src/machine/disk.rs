@@ -132,7 +132,14 @@ impl Disk for PacedDisk {
         if self.planted == Some(Mutant::SnapshotNamedTooLate) {
             return self.disk.rename(from, &one_later(to));
         }
-        self.disk.rename(from, to)
+        // The disk thread names only the snapshots that a leader has sent.
+        let installs = from.file_name().is_some_and(|name| is_snapshot(&name.to_string_lossy()))
+            && with(|kernel| kernel.thread_name() == "disk");
+        if !installs {
+            return self.disk.rename(from, to);
+        }
+        pass_point("before an image is installed");
+        self.disk.rename(from, to).inspect(|()| pass_point("after an image was installed"))
     }
     fn remove(&self, path: &Path) -> io::Result<()> {
         pass_point("before a file is removed");

@@ -332,6 +332,7 @@ impl CoreReplica for Watched {
         let from = lengths(&effects.io);
         self.replica.apply(state, watches, now, effects);
         self.observe(Observation::Applied { last: state.tree.last_processed(), digest: state.tree.digest() });
+        self.passes(("before a delivery", "after an apply"));
         self.fault_injector.tamper_with_deliveries(&mut effects.io);
         self.report_outputs(&mut effects.io, from);
     }

@@ -4,6 +4,7 @@
 //! Faults are drawn from the seed's original settings, so they stay the same.
 
 use crate::fault::{self, Fault, LeftDead, Target};
+use crate::foreign::faulty_peer::ProtocolFault;
 use crate::members::Members;
 use crate::swarm::RunOptions;
 use crate::workload::Locks;
@@ -181,6 +182,10 @@ fn fitted(fault: &Fault, options: &RunOptions) -> Option<Fault> {
         | DiskFull { target, .. }
         | WrongAddress { target, .. }
         | Swizzle { target, .. }
+        | OrderlyStop { target }
+        | FilesSlow { target, .. }
+        | Transfer { via: target, .. }
+        | Lie(ProtocolFault::Vote { target, .. } | ProtocolFault::Learner { target, .. })
         | Stranger { target, .. } => {
             if let Target::Server(h) = target {
                 *h %= servers;
@@ -190,7 +195,11 @@ fn fitted(fault: &Fault, options: &RunOptions) -> Option<Fault> {
         Wipe { .. } => return None,
         NextList { .. } if options.members == Members::Same => return None,
         Burst(burst) => burst.server %= servers,
-        ClientMoves { client } | HolderAlone { client, .. } | ClientVanishes { client, .. } => *client %= clients,
+        Rot { server, .. } | Replaced { server, .. } if *server >= servers => return None,
+        Strain(fault::Strain::Flood { client, .. } | fault::Strain::Hops { client, .. })
+        | ClientMoves { client }
+        | HolderAlone { client, .. }
+        | ClientVanishes { client, .. } => *client %= clients,
         _ => {}
     }
     Some(fault)
