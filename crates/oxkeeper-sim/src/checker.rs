@@ -54,7 +54,7 @@ impl World {
             return check.on_start(h, last, &running.shadow.zxids);
         }
         let Some(running) = &mut host.running else { return };
-        let (mut installs, mut looks) = (false, false);
+        let (mut installs, mut looks, was_holding) = (false, false, check.is_holding(h));
         match seen {
             Observation::Started { .. } => unreachable!("looked at above"),
             Observation::Logged(text) => {
@@ -110,7 +110,10 @@ impl World {
                         running.shadow.zxids.push(*zxid);
                         host.ends.may_reach(*zxid);
                     }
-                    Persist::TruncateLog { zxid } => running.shadow.truncate(*zxid),
+                    Persist::TruncateLog { zxid } => {
+                        running.shadow.truncate(*zxid);
+                        check.on_truncation(h);
+                    }
                     Persist::InstallSnapshot { zxid } => {
                         host.ends.may_reach(*zxid);
                         host.ends.installing = Some(*zxid);
@@ -123,10 +126,15 @@ impl World {
                 trace.note(*now, actor, "control", &[], || format!("{control:?}"));
                 match control {
                     Control::Serve { mode } => {
-                        running.mode = mode;
+                        let previous = std::mem::replace(&mut running.mode, mode);
+                        if mode == Mode::Looking {
+                            check.on_role_left(h, previous);
+                        }
+                        check.on_serve(h, mode);
                         check.on_serve(h, mode);
                     }
                     Control::Established { conn, session, timeout } => {
+                        check.on_connection_established(h, conn, session, timeout);
                         check.on_established(h, session);
                         if running.mode != Mode::ReadOnly {
                             check.on_local_established(h, conn, session, timeout);
@@ -162,6 +170,9 @@ impl World {
                         .fail("MembershipStored", format!("server {} uses a membership that it has not stored", h + 1));
                 }
             }
+        }
+        if !was_holding && self.check.is_holding(h) {
+            self.disturb_hold();
         }
         if installs {
             self.on_snapshot_install(h);

@@ -51,6 +51,18 @@ pub const FLOORS: &[Floor] = &[
     floor("deposed_syncs", 100, "syncs were asked of a leader that others had deposed"),
     floor("transfers_kept", 800, "servers kept their clients through a leader transfer"),
     floor("transfers_aborted", 200, "servers disconnected their clients during a leader transfer"),
+    floor("holds kept", 3500, "servers kept their clients through a change of leader"),
+    floor("holds kept by a former leader", 700, "former leaders kept their clients"),
+    floor("holds kept by an observer", 500, "observers kept their clients"),
+    floor("holds kept in the same epoch", 20, "learners kept their clients after losing only their link"),
+    floor("holds kept through a second failure", 120, "servers kept their clients although the next leader failed too"),
+    floor("holds kept through a truncation", 3, "servers kept their clients through a truncation"),
+    floor("holds kept with a local session", 150, "local sessions survived a change of leader"),
+    floor("holds with a stale write", 45, "holds began with a pending write of a session that had moved"),
+    floor("requests held", 10_000, "requests that arrived without a leader got a response later"),
+    floor("writes recovered", 1400, "writes in flight were found in the next leader's history"),
+    floor("writes resubmitted", 5000, "writes in flight were proposed after a hold"),
+    floor("clients through a calm failover", 60, "clients had to stay connected when the leader was killed"),
     floor("damages", 50, "files were damaged under a server"),
     floor("wounds_healed", 15, "servers mended their files with the help of others"),
     floor("holes_filled", 15, "servers got transactions that they had lost from each other"),
@@ -85,7 +97,8 @@ pub fn named(counts: &Counts) -> impl Iterator<Item = (String, u64)> {
 pub fn seen(world: &World) -> BTreeMap<String, u64> {
     let mut seen: BTreeMap<String, u64> = BTreeMap::new();
     let points = world.points().into_iter().map(|(name, times)| (name.to_string(), times));
-    for (name, times) in points.chain(world.trace.seen()) {
+    let counts = world.check.named_counts.iter().map(|(name, times)| (name.to_string(), *times));
+    for (name, times) in points.chain(counts).chain(world.trace.seen()) {
         *seen.entry(name).or_default() += times;
     }
     let last = world.options.counter_max().unwrap_or(u32::MAX);

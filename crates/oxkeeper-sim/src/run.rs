@@ -133,13 +133,16 @@ impl World {
             }
         }
         for c in 0..self.clients.len() {
+            if self.clients[c].conn.is_some() && self.clients[c].has_waited_since(since) {
+                self.check.fail("Stalled", format!("client {} still waits for a response at the end", c + 1));
+            }
             for session in self.clients[c].abandoned.clone() {
                 self.check.check_session_closed(c, session);
             }
         }
         let living: Vec<SessionId> = self.clients.iter().map(|client| client.session.id()).collect();
         self.check.check_live_sessions(&living, since);
-        if !self.wait_until_caught_up() {
+        if !(self.wait_until_caught_up() && self.check_calm_failover() && self.wait_until_caught_up()) {
             return;
         }
         let last = self.check.model.last;

@@ -6,7 +6,7 @@ use crate::network::ConnKey;
 use crate::network::{Kind, Message, Node, Side};
 use crate::settings;
 use crate::trace::Actor;
-use crate::wires::{ClientWire, Wire};
+use crate::wires::Wire;
 use crate::world::{Crash, Event, World};
 use oxkeeper_machine::process::{self, BEGINS_ANEW};
 use oxkeeper_server::{FailureKind, Server};
@@ -302,7 +302,7 @@ impl World {
         let socket = machine::with(|kernel| kernel.arrive(h, SERVER_PORTS[0], client_address(client)))?;
         let key = self.net.open(Kind::Client, [node, h], [generation, socket]);
         machine::with(|kernel| kernel.joined(socket, (key, 1), None));
-        self.wires.insert(socket, Wire::Client(ClientWire::default()));
+        self.wires.insert(socket, Wire::of_client(h, socket));
         self.process_orders();
         Some(key)
     }
@@ -315,7 +315,7 @@ impl World {
                 machine::with(|kernel| kernel.deliver(socket, Some(bytes)));
             }
             Message::Closed => {
-                self.wires.remove(&socket);
+                self.note_closed(socket);
                 machine::with(|kernel| kernel.deliver(socket, None));
             }
         }

@@ -3,6 +3,7 @@
 use crate::host::Host;
 use crate::members::Members;
 use crate::mutants::Mutant;
+use crate::random::Random;
 use crate::swarm::RunOptions;
 use oxkeeper_config::{Inputs, MainSource, ServerConfig};
 use oxkeeper_server::peer::members_file::MembersFile;
@@ -19,6 +20,20 @@ pub fn tree_options() -> TreeOptions {
     TreeOptions { digest_enabled: true, owner_rules, hash_seed: 0 }
 }
 
+/// `keepConnectionsOnLeaderLoss` of a machine: mostly on everywhere, sometimes off or mixed.
+pub(crate) fn keeps_connections(options: &RunOptions, machine: usize) -> bool {
+    let r = &mut Random::new(options.seed, "keep connections");
+    match r.below(100) {
+        0..=7 => false,
+        8..=19 => (r.draw() >> machine) & 3 != 0,
+        _ => true,
+    }
+}
+
+pub(crate) fn all_keep_connections(options: &RunOptions) -> bool {
+    (0..options.machines()).all(|machine| keeps_connections(options, machine))
+}
+
 /// `zoo.cfg` of this machine.
 fn text(options: &RunOptions, host: &Host) -> String {
     let tick = options.tick_ms;
@@ -32,6 +47,9 @@ fn text(options: &RunOptions, host: &Host) -> String {
         2 * tick,
         20_000.max(20 * tick),
     );
+    if !keeps_connections(options, host.id.0 as usize - 1) {
+        text.push_str("keepConnectionsOnLeaderLoss=false\n");
+    }
     if options.observer_masters {
         // Small, so that observers also synchronise from the log and from snapshots.
         text.push_str("observerMasterPort=2191\nobserverMaster.sizeLimit=2000\n");

@@ -311,6 +311,11 @@ impl fmt::Display for RunOptions {
                 write!(f, " +{name}")?;
             }
         }
+        let closes = |machine: &usize| !crate::settings::keeps_connections(self, *machine);
+        let closing: Vec<usize> = (0..self.machines()).filter(closes).map(|machine| machine + 1).collect();
+        if !closing.is_empty() {
+            write!(f, " connections not kept by {closing:?}")?;
+        }
         if self.old_learners {
             write!(f, " +old learners")?;
         }

@@ -1,13 +1,17 @@
-//! Taps a server's connections, so that the checkers know when commits and client reads arrived and when the responses left.
+//! Taps a server's connections, so that the checkers know when commits and client requests arrived and when the responses left.
 
+use crate::check::Connection;
+use crate::machine;
 use crate::network::{ConnKey, Kind, Side};
 use crate::world::World;
 use bytes::BytesMut;
+use oxkeeper_proto::client::{ConnectResponse, ReplyHeader};
 use oxkeeper_proto::frame::{self, Frame};
+use oxkeeper_proto::jute::Reader;
 use oxkeeper_proto::quorum::{Packet, PacketRead, SNAP_SIGNATURE, read};
 use oxkeeper_replica::output::Mode;
 use oxkeeper_replica::pipeline::route::{Route, route};
-use oxkeeper_types::Zxid;
+use oxkeeper_types::{OpCode, Zxid};
 use std::collections::{BTreeMap, VecDeque};
 
 /// By the receiving server's socket.
@@ -20,7 +24,7 @@ pub enum Wire {
         bytes: BytesMut,
         in_snapshot: bool,
     },
-    Client(ClientWire),
+    Client(Box<ClientWire>),
 }
 
 /// Both directions of a client connection.
@@ -32,21 +36,23 @@ pub struct ClientWire {
     greeted: [bool; 2],
     /// Pending reads: the xid, and the latest commit that arrived before it.
     reads: VecDeque<(i32, Zxid)>,
+    connection: Connection,
 }
 
 impl Wire {
     pub fn of_leader(leader: usize) -> Wire {
         Wire::Leader { leader, bytes: BytesMut::new(), in_snapshot: false }
     }
+    pub fn of_client(server: usize, socket: u64) -> Wire {
+        Wire::Client(Box::new(ClientWire { connection: Connection::new(server, socket), ..ClientWire::default() }))
+    }
 }
 
-/// Removes the complete frames, and passes those after the handshake to `each`.
-fn frames(bytes: &mut Vec<u8>, greeted: &mut bool, mut each: impl FnMut(&[u8])) {
+/// Removes the complete frames, and passes each with whether it is the handshake.
+fn frames(bytes: &mut Vec<u8>, greeted: &mut bool, mut each: impl FnMut(&[u8], bool)) {
     let mut at = 0;
     while let Frame::Whole { body, consumed } = frame::next(&bytes[at..], usize::MAX >> 1) {
-        if std::mem::replace(greeted, true) {
-            each(body);
-        }
+        each(body, !std::mem::replace(greeted, true));
         at += consumed;
     }
     bytes.drain(..at);
@@ -98,13 +104,17 @@ impl World {
                     }
                 }
             }
-            Some(Wire::Client(wire)) => {
-                let arrived = self.check.arrived(h);
+            // The checkers assume one history, which ends with the operator's phase.
+            Some(Wire::Client(wire)) if self.operator.is_none() => {
+                let (arrived, check) = (self.check.arrived(h), &mut self.check);
                 wire.inbound.extend_from_slice(new);
-                let ClientWire { inbound, greeted: [greeted, _], reads, .. } = wire;
-                frames(inbound, greeted, |body| {
-                    if matches!(route(int(body, 4)), Route::Read(_)) {
-                        reads.push_back((int(body, 0), arrived));
+                let ClientWire { inbound, greeted: [greeted, _], reads, connection, .. } = &mut **wire;
+                frames(inbound, greeted, |body, is_handshake| {
+                    let (xid, op) =
+                        if is_handshake { (0, OpCode::CreateSession.number()) } else { (int(body, 0), int(body, 4)) };
+                    check.on_request_arrived(connection, xid, OpCode::from_number(op));
+                    if matches!(route(op), Route::Read(_)) {
+                        reads.push_back((xid, arrived));
                     }
                 });
             }
@@ -112,19 +122,33 @@ impl World {
         }
     }
 
+    /// The peer's FIN has arrived at this socket.
+    pub(crate) fn note_closed(&mut self, socket: u64) {
+        if let Some(Wire::Client(wire)) = self.wires.remove(&socket) {
+            self.check.check_progress(&wire.connection);
+        }
+    }
+
     /// Bytes leave a server.
     pub(crate) fn note_sent(&mut self, key: ConnKey, side: Side, new: &[u8]) {
         let Some(conn) = self.net.conn(key).filter(|conn| conn.kind == Kind::Client && side == 1) else { return };
         let (h, socket) = (conn.ends[1], conn.names[1]);
-        let Some(Wire::Client(wire)) = self.wires.get_mut(&socket) else { return };
+        let (Some(Wire::Client(wire)), None) = (self.wires.get_mut(&socket), &self.operator) else { return };
         wire.outbound.extend_from_slice(new);
-        let ClientWire { outbound, greeted: [_, greeted], reads, .. } = wire;
+        let ClientWire { outbound, greeted: [_, greeted], reads, connection, .. } = &mut **wire;
+        connection.is_blocked = machine::with(|kernel| kernel.is_blocked(socket));
         let check = &mut self.check;
-        frames(outbound, greeted, |body| {
-            if let Some((_, arrived)) = reads.front().copied().filter(|(xid, _)| *xid == int(body, 0)) {
-                reads.pop_front();
-                let zxid = i64::from(int(body, 4)) << 32 | i64::from(int(body, 8) as u32);
-                check.on_read_response(h, arrived, Zxid(zxid));
+        // The client reports frames that cannot be decoded.
+        frames(outbound, greeted, |body, is_handshake| {
+            let reader = &mut Reader::unbounded(body);
+            if is_handshake {
+                ConnectResponse::read(reader).iter().for_each(|response| check.on_handshake_sent(connection, response));
+            } else if let Ok(header) = ReplyHeader::read(reader) {
+                if let Some((_, arrived)) = reads.front().copied().filter(|(xid, _)| *xid == header.xid.0) {
+                    reads.pop_front();
+                    check.on_read_response(h, arrived, header.zxid);
+                }
+                check.on_response_sent(connection, header);
             }
         });
     }

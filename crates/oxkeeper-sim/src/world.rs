@@ -2,6 +2,7 @@
 //! real time or real threads, so a seed determines the run.
 
 use crate::check::Checks;
+use crate::fault::failover::{self, Step};
 use crate::fault::{self, Fault, Undo};
 use crate::foreign::port::{ForeignPeers, PortEvent};
 use crate::host::Host;
@@ -70,10 +71,16 @@ pub enum Crash {
     Power(Loss),
 }
 
+/// [`Event`] is released and cannot grow.
+enum Due {
+    Event(Event),
+    Failover(Step),
+}
+
 struct Entry {
     at: u64,
     number: u64,
-    event: Event,
+    due: Due,
 }
 
 impl PartialEq for Entry {
@@ -181,14 +188,23 @@ impl World {
             if !world.options.faults_skipped.contains(&n) {
                 let at = world.faults[n].0;
                 world.at(at, Event::Fault(n));
+                for (before, step) in failover::steps_before(&world.options, at, &world.faults[n].1) {
+                    world.schedule_failover_step(at.saturating_sub(before), step);
+                }
             }
         }
         world
     }
 
     pub fn at(&mut self, at: u64, event: Event) {
+        self.schedule(at, Due::Event(event));
+    }
+    pub(crate) fn schedule_failover_step(&mut self, at: u64, step: Step) {
+        self.schedule(at, Due::Failover(step));
+    }
+    fn schedule(&mut self, at: u64, due: Due) {
         self.numbers += 1;
-        self.queue.push(Reverse(Entry { at: at.max(self.now), number: self.numbers, event }));
+        self.queue.push(Reverse(Entry { at: at.max(self.now), number: self.numbers, due }));
     }
     pub fn after(&mut self, us: u64, event: Event) {
         self.at(self.now + us, event);
@@ -204,7 +220,7 @@ impl World {
                 Some(Reverse(entry)) if entry.at <= until => {}
                 _ => break,
             }
-            let Reverse(Entry { at, event, .. }) = self.queue.pop().expect("looked at above");
+            let Reverse(Entry { at, due, .. }) = self.queue.pop().expect("looked at above");
             self.steps_here = if at == self.now { self.steps_here + 1 } else { 0 };
             if self.steps_here > STEPS_AT_ONCE_MAX {
                 self.check.fail("Standstill", format!("{STEPS_AT_ONCE_MAX} events without time passing"));
@@ -212,7 +228,10 @@ impl World {
             self.now = at;
             self.check.now = at;
             machine::with(|kernel| kernel.now = at);
-            self.handle(event);
+            match due {
+                Due::Event(event) => self.handle(event),
+                Due::Failover(step) => self.take_failover_step(step),
+            }
             self.process_orders();
             self.run_detector();
             self.schedule_pipes();

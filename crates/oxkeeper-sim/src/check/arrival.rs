@@ -20,10 +20,6 @@ impl Checks {
 
     /// A packet has reached this server's socket, or has left it.
     pub fn on_commit_notice(&mut self, server: usize, packet: &Packet) {
-        // Commits in a DIFF take effect only with UPTODATE.
-        if self.is_switching(server) {
-            return;
-        }
         let arrived = &mut self.arrived[server];
         *arrived = commits(packet).map_or(*arrived, |zxid| zxid.max(*arrived));
     }

@@ -32,7 +32,7 @@ impl Checks {
         if leader.is_none_or(|leader| leader.by != h || leader.life != self.lives[h]) {
             self.fail("Leadership2", format!("foreign server {} broadcasts {zxid} and does not lead", h + 1));
         }
-        if self.broadcast.insert(zxid, Broadcast { txn: txn.clone(), by: h }).is_some() {
+        if self.broadcast.insert(zxid, Broadcast { txn: txn.clone(), by: h, at: self.now }).is_some() {
             self.fail("Integrity", format!("foreign server {} broadcasts {zxid}, which was broadcast before", h + 1));
         }
     }

@@ -1,13 +1,15 @@
 //! The checkers. The first violation ends the run.
 //!
 //! Every rule refers to one sequence: the transactions that serving servers have applied ([`Checks::commit`]), which the model applies too.
-//! Protocol rules are in `zab` and `learner_order`, client rules in `client` and `watch`, and the others in `lock`, `session` and
-//! `final_state`.
+//! Protocol rules are in `zab` and `learner_order`, client rules in `client`, `connection` and `watch`, and the others in `hold`,
+//! `lock`, `session` and `final_state`.
 
 mod arrival;
 mod client;
+mod connection;
 mod final_state;
 mod foreign;
+mod hold;
 mod learner_order;
 mod local;
 mod lock;
@@ -17,6 +19,7 @@ mod transfer;
 mod watch;
 mod zab;
 
+pub(crate) use connection::Connection;
 pub use learner_order::LearnerRequest;
 pub use lock::{Holder, LOCK_DIR, STORE};
 pub use session::SessionActivity;
@@ -54,6 +57,8 @@ impl fmt::Display for Violation {
 struct Broadcast {
     txn: Bytes,
     by: usize,
+    /// Simulated microseconds.
+    at: u64,
 }
 
 /// An established leader.
@@ -115,6 +120,8 @@ pub struct Checks {
     upgrades_sessions: bool,
     locks: lock::Locks,
     transfers: transfer::Transfers,
+    ledger: connection::Ledger,
+    holds: Vec<hold::HoldView>,
     majority: majority::Majority,
     /// The oracle's latest grant, and the transactions that were delivered under a grant from one voter's disk.
     pub(crate) grant: Option<crate::oracle::Grant>,
@@ -127,6 +134,8 @@ pub struct Checks {
     /// The share of the timeout that is guaranteed, as clocks may run fast.
     expiry_percent: u64,
     pub counts: Counts,
+    /// Further counts, by their names in [`crate::coverage`]. [`Counts`] is released and cannot grow.
+    pub(crate) named_counts: BTreeMap<&'static str, u64>,
 }
 
 /// How much a run has checked, so that a checker cannot silently become vacuous.
@@ -240,6 +249,8 @@ impl Checks {
             upgrades_sessions: options.local_sessions == Some(true),
             locks: lock::Locks::default(),
             transfers: transfer::Transfers::default(),
+            ledger: connection::Ledger::new(options),
+            holds: (0..options.machines()).map(|_| hold::HoldView::default()).collect(),
             majority: majority::Majority::new(options),
             grant: None,
             lone_commits: 0,
@@ -248,7 +259,12 @@ impl Checks {
             expiry_slack_us: crate::fault::times_are_kept(options)
                 .then(|| options.tick_ms * 1000 * u64::from(options.sync_limit + 2) + 200_000),
             counts: Counts::default(),
+            named_counts: BTreeMap::new(),
         }
+    }
+
+    pub(crate) fn count(&mut self, name: &'static str) {
+        *self.named_counts.entry(name).or_default() += 1;
     }
 
     /// Records the first violation only.

@@ -75,7 +75,7 @@ pub(super) struct SessionView {
     /// The current step is a tick.
     has_ticked: bool,
     next_check_at: Millis,
-    /// Sessions established in the current role. Late activity from earlier connections does not count.
+    /// Sessions established in the current role, or kept into it. Late activity from earlier connections does not count.
     served: BTreeSet<SessionId>,
     /// On a learner: each session's first activity that it has not reported to the leader.
     unreported: BTreeMap<SessionId, Millis>,
@@ -87,9 +87,16 @@ impl Checks {
         self.clocks[h].now(self.now).monotonic
     }
 
-    /// A server starts or stops tracking expiry. Every session gets a full timeout from now.
+    /// A server starts or stops tracking expiry. Every global session gets a full timeout from now. The rules still apply to the
+    /// connections that it keeps.
     pub(super) fn set_tracks_sessions(&mut self, h: usize, keeps: bool) {
-        self.session_views[h] = SessionView { tracking_since: keeps.then(|| self.millis(h)), ..SessionView::default() };
+        let (now, connections) = (self.millis(h), &self.holds[h].connections);
+        let SessionView { mut local, mut heard, .. } = std::mem::take(&mut self.session_views[h]);
+        local.retain(|conn, _| connections.contains_key(conn));
+        heard.retain(|session, _| local.values().any(|(kept, _)| kept == session));
+        let served = connections.values().map(|(session, _)| *session).collect();
+        self.session_views[h] =
+            SessionView { tracking_since: keeps.then_some(now), local, heard, served, ..SessionView::default() };
     }
 
     /// A client has opened or resumed a session on this server.
@@ -98,8 +105,9 @@ impl Checks {
         self.counts.moves += u64::from(before.is_some_and(|before| before != server));
     }
 
-    /// A server accepts a client's session.
+    /// A server accepts a client's session, which promises it a full timeout.
     pub fn on_established(&mut self, h: usize, session: SessionId) {
+        self.on_session_activity(h, SessionActivity::Resumed(session));
         self.session_views[h].served.insert(session);
     }
 
@@ -205,7 +213,7 @@ impl Checks {
         if !std::mem::take(&mut self.session_views[h].has_ticked) {
             return;
         }
-        self.check_switch_time(h);
+        self.check_hold_time(h);
         self.check_local_expiry(h);
         let (now, tick) = (self.millis(h), self.tick);
         // A deposed leader does not know its successor's sessions.

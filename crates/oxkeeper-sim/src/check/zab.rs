@@ -50,6 +50,7 @@ impl Checks {
         }
         self.lives[h] += 1;
         self.forget_transfers(h);
+        self.holds[h] = Default::default();
         self.set_tracks_sessions(h, !self.is_ensemble);
         self.learner_queues.retain(|(server, _), _| *server != h);
     }
@@ -89,7 +90,7 @@ impl Checks {
             Some(known) if known.txn == *txn => {}
             // A standalone server reuses the zxid of an undelivered transaction that was lost with the page cache.
             Some(_) if !self.is_ensemble && zxid > self.model.last => {
-                self.broadcast.insert(zxid, Broadcast { txn: txn.clone(), by: h });
+                self.broadcast.insert(zxid, Broadcast { txn: txn.clone(), by: h, at: self.now });
                 self.on_broadcast(h, txn);
             }
             Some(known) => {
@@ -98,7 +99,7 @@ impl Checks {
                 self.fail("Integrity", text);
             }
             None => {
-                self.broadcast.insert(zxid, Broadcast { txn: txn.clone(), by: h });
+                self.broadcast.insert(zxid, Broadcast { txn: txn.clone(), by: h, at: self.now });
                 self.fresh.push(zxid);
                 self.on_broadcast(h, txn);
             }
@@ -159,6 +160,11 @@ impl Checks {
         leads && led.is_some_and(|(epoch, _)| self.acked_max.epoch() > *epoch)
     }
 
+    /// The server that was elected last and is not established yet, if any.
+    pub(crate) fn elected(&self) -> Option<usize> {
+        (0..self.elected_at.len()).filter(|h| self.elected_at[*h].is_some()).max_by_key(|h| self.elected_at[*h])
+    }
+
     /// Measures how long elected servers wait for a quorum that never forms.
     fn note_elected(&mut self, h: usize, role: RoleChange) {
         match role {
@@ -174,6 +180,7 @@ impl Checks {
 
     pub fn on_role(&mut self, h: usize, running: &Running, role: RoleChange) {
         self.note_elected(h, role);
+        self.track_leader(h, running, role);
         self.set_tracks_sessions(h, matches!(role, RoleChange::Leading { .. }));
         let RoleChange::Leading { epoch } = role else { return };
         self.record_durable(h, running.durable);
@@ -438,6 +445,7 @@ impl Checks {
             Ok(entry) => entry,
             Err(error) => return self.fail("Integrity", format!("{zxid} cannot be read: {error}")),
         };
+        self.check_write(&entry, broadcast.at);
         self.check_txn_majority(h, zxid, &entry.txn);
         if let Err(text) = self.model.apply(&entry) {
             self.fail("Model", text);

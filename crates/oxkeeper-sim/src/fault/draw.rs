@@ -33,6 +33,7 @@ pub fn plan(options: &RunOptions) -> Vec<(u64, Fault)> {
     faults.extend(corruption::plan(options));
     faults.extend(transfer::plan(options));
     faults.extend(super::full_disks::plan(options));
+    faults.extend(super::failover::plan(options));
     faults
 }
 

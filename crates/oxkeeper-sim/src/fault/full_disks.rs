@@ -34,7 +34,7 @@ pub struct Fill {
 }
 
 /// The size of a run's volumes, if it is limited. The lock workload does not retry refused writes.
-fn capacity(options: &RunOptions) -> Option<u64> {
+pub(crate) fn capacity(options: &RunOptions) -> Option<u64> {
     let r = &mut Random::new(options.seed, "disk sizes");
     let is_limited = match options.planted {
         None => options.wide && options.disk_faults && r.chance(60),

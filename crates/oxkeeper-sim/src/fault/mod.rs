@@ -3,8 +3,10 @@
 //! Every fault ends, after a delay or when the run is healed. Faults that Zab cannot survive are excluded: loss of synced data when the
 //! other voters are not a quorum, and loss that a voter cannot detect (only observers are wiped).
 
+mod calm_failover;
 mod corruption;
 mod draw;
+pub(crate) mod failover;
 pub(crate) mod full_disks;
 mod left_dead;
 mod log_gaps;

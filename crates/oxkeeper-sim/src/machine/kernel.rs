@@ -108,6 +108,8 @@ pub struct Kernel {
     /// The file at `oraclePath`, by machine.
     pub(crate) oracle_files: BTreeMap<usize, crate::oracle::OracleFile>,
     machines: Vec<Machine>,
+    /// By machine: the rounds that its core has begun.
+    pub(super) core_rounds: Vec<u64>,
     current: Option<u64>,
     tasks: BTreeMap<u64, Task>,
     names: u64,
@@ -138,6 +140,7 @@ pub fn reset(options: &RunOptions) {
     with(|kernel| {
         *kernel = Kernel {
             machines: (0..options.machines()).map(|_| Machine::default()).collect(),
+            core_rounds: vec![0; options.machines()],
             random: Some(random.clone()),
             passes,
             preempts: options.wide,
@@ -148,6 +151,10 @@ pub fn reset(options: &RunOptions) {
             ..Kernel::default()
         };
     });
+}
+
+pub(crate) fn core_round(machine: usize) -> u64 {
+    with(|kernel| kernel.core_rounds[machine])
 }
 
 /// Raises the TCP window to at least this size.

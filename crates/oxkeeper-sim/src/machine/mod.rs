@@ -15,6 +15,7 @@ mod watched;
 
 pub(crate) use disk::pass_point;
 pub use disk::{Pace, PacedDisk};
+pub(crate) use kernel::core_round;
 pub use kernel::{Kernel, Order, boot, kill, reset, resume, spawn, widen_windows, with};
 pub use simulation::install;
 pub use sockets::SERVER_PORTS;

@@ -136,6 +136,11 @@ impl Kernel {
         self.sockets.all.contains_key(&socket)
     }
 
+    /// Whether the socket's window is full.
+    pub(crate) fn is_blocked(&self, socket: u64) -> bool {
+        self.sockets.all.get(&socket).is_some_and(|socket| socket.room(self.sockets.window) == 0)
+    }
+
     /// Delivers bytes, or end of stream for `None`.
     pub fn deliver(&mut self, id: u64, bytes: Option<&[u8]>) {
         let Some(socket) = self.sockets.all.get_mut(&id) else { return };

@@ -320,6 +320,9 @@ impl CoreReplica for Watched {
         }
         // This one comes in every round and rarely has an effect.
         let is_routine = matches!(event, Event::DiskRoom(_));
+        if is_routine {
+            with(|kernel| kernel.core_rounds[self.machine] += 1);
+        }
         let from = lengths(&effects.io);
         self.replica.handle(state, now, event, effects);
         if !is_routine || effects.io.peers.len() > from[1] {
@@ -333,6 +336,7 @@ impl CoreReplica for Watched {
         self.replica.apply(state, watches, now, effects);
         self.observe(Observation::Applied { last: state.tree.last_processed(), digest: state.tree.digest() });
         self.passes(("before a delivery", "after an apply"));
+        self.pass_old_learner(&mut effects.io, from[1]);
         self.fault_injector.tamper_with_deliveries(&mut effects.io);
         self.report_outputs(&mut effects.io, from);
     }

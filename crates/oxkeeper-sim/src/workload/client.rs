@@ -128,6 +128,10 @@ impl Client {
     pub fn is_idle(&self) -> bool {
         self.pending.is_empty()
     }
+    /// Whether a request from this time or earlier has no response.
+    pub(crate) fn has_waited_since(&self, at: u64) -> bool {
+        self.pending.values().any(|pending| pending.asked_at <= at)
+    }
 }
 
 impl World {

@@ -38,9 +38,12 @@ impl World {
 
     pub(crate) fn flood(&mut self, c: usize, seed: u64, requests: u64) {
         let client = &self.clients[c];
-        if client.away || client.retired || !client.session.state().is_connected() {
-            return;
+        if !client.away && !client.retired && client.session.state().is_connected() {
+            self.submit_mixed_requests(c, seed, requests);
         }
+    }
+
+    pub(crate) fn submit_mixed_requests(&mut self, c: usize, seed: u64, requests: u64) {
         let r = &mut Random::new(seed, "flood");
         for n in 0..requests {
             let (op, request) = match r.below(10) {
@@ -54,6 +57,13 @@ impl World {
         let (op, request) = requests::sync(r);
         self.submit(c, op, request);
         self.flush_client(c);
+    }
+
+    /// A client without a connection sends them once it has one.
+    pub(crate) fn sync_and_read(&mut self, c: usize, r: &mut Random) {
+        for (op, request) in [requests::sync(r), requests::read(r)] {
+            self.submit(c, op, request);
+        }
     }
 
     /// While a leader is partitioned, its side mostly syncs and reads, and the other side mostly writes.
@@ -71,10 +81,7 @@ impl World {
             }
             let data = format!("{c}.wave.{seed}").into_bytes();
             if with_leader || r.chance(20) {
-                let (op, request) = requests::sync(r);
-                self.submit(c, op, request);
-                let (op, request) = requests::read(r);
-                self.submit(c, op, request);
+                self.sync_and_read(c, r);
             }
             if !with_leader || r.chance(10) {
                 let (op, request) = requests::write(r, data);

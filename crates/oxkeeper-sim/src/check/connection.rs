@@ -1,0 +1,267 @@
+//! Rules for what a client connection carries. They are checked on its bytes, and so rely on none of the server's own records.
+//!
+//! | Rule | Violated when |
+//! |---|---|
+//! | ExactlyOnce | a write has two transactions, or has a response and none |
+//! | NoHole | a write takes effect although the previous write of its connection was never executed |
+//! | StaleWrite | a write takes effect that was proposed after its session had moved to a later connection (ZOOKEEPER-417) |
+//! | Leaderless | a request arrives at a server without a leader, and gets its response before the server has one |
+//! | Stalled | a request has no response while its server completes one write after another for other clients |
+
+use super::Checks;
+use crate::model::is_refused;
+use crate::swarm::RunOptions;
+use oxkeeper_proto::client::{ConnectResponse, ReplyHeader, XID_EVENT};
+use oxkeeper_proto::txn::{Txn, TxnEntry};
+use oxkeeper_types::{ErrorCode, OpCode, SessionId, Zxid};
+use std::collections::{BTreeMap, VecDeque};
+
+/// A request needs at most a few rounds: a probe or a session upgrade, then its own transaction.
+const ROUNDS_MAX: u64 = 10;
+
+/// One client connection, as its server's socket sees it.
+#[derive(Default)]
+pub(crate) struct Connection {
+    server: usize,
+    /// Later connections have larger numbers.
+    number: u64,
+    /// Known from the handshake's response.
+    session: Option<SessionId>,
+    is_read_only: bool,
+    /// Requests without a response, oldest first. The handshake is among them, with xid 0.
+    pending: VecDeque<Request>,
+    /// The same for pings and other requests with a reserved xid, which have an order of their own.
+    reserved: VecDeque<Request>,
+    last_write: Option<Request>,
+    /// The server's round in which the oldest pending request became the oldest.
+    waits_since: u64,
+    /// The client has stopped reading, so the server cannot send.
+    pub is_blocked: bool,
+}
+
+impl Connection {
+    pub fn new(server: usize, number: u64) -> Connection {
+        Connection { server, number, ..Connection::default() }
+    }
+}
+
+#[derive(Clone, Copy)]
+struct Request {
+    xid: i32,
+    op: Option<OpCode>,
+    /// The server's round and the simulated microseconds at its arrival.
+    round: u64,
+    arrived_at: u64,
+    /// When the server had lost its leader, if it had none at that time.
+    leaderless_since: Option<u64>,
+}
+
+impl Request {
+    fn is_write(&self) -> bool {
+        self.xid > 0 && self.op.is_some_and(OpCode::is_write)
+    }
+}
+
+/// A write that has reached a server.
+struct Write {
+    server: usize,
+    connection: u64,
+    /// The write before it on the same connection, unless a full disk may refuse that one without a transaction.
+    previous: Option<i32>,
+}
+
+pub(super) struct Ledger {
+    arrived: BTreeMap<(SessionId, i32), Write>,
+    /// Each write's transaction, and whether the leader executed the write, successfully or not.
+    committed: BTreeMap<(SessionId, i32), (Zxid, bool)>,
+    /// Since when a client could rely on each connection having replaced its session's earlier ones.
+    fences: BTreeMap<(SessionId, u64), u64>,
+    /// By server. A round ends with the response to a write that arrived in it.
+    rounds: Vec<u64>,
+    /// A handshake is a fence only if its leader commits it. Otherwise a deposed leader may have accepted it, and the fence is the first
+    /// write or sync.
+    commits_handshakes: bool,
+    has_small_disks: bool,
+}
+
+impl Ledger {
+    pub fn new(options: &RunOptions) -> Ledger {
+        Ledger {
+            arrived: BTreeMap::new(),
+            committed: BTreeMap::new(),
+            fences: BTreeMap::new(),
+            rounds: vec![0; options.machines()],
+            commits_handshakes: crate::settings::all_keep_connections(options),
+            has_small_disks: crate::fault::full_disks::capacity(options).is_some(),
+        }
+    }
+
+    fn record(&mut self, connection: &mut Connection, session: SessionId, request: Request) {
+        let needs_no_space = |write: &Request| write.op == Some(OpCode::Delete) || !self.has_small_disks;
+        let previous = connection.last_write.replace(request).filter(needs_no_space).map(|write| write.xid);
+        let write = Write { server: connection.server, connection: connection.number, previous };
+        self.arrived.insert((session, request.xid), write);
+    }
+
+    /// When the session first had a fence on a connection after this one.
+    fn superseded_at(&self, session: SessionId, connection: u64) -> Option<u64> {
+        self.fences.range((session, connection + 1)..=(session, u64::MAX)).map(|(_, at)| *at).min()
+    }
+
+    /// Whether the session's last write on this server is uncommitted and must stay so.
+    pub fn has_stale_write(&self, h: usize, session: SessionId) -> bool {
+        let mut writes = self.arrived.range((session, 0)..=(session, i32::MAX));
+        writes.rfind(|(_, write)| write.server == h).is_some_and(|(key, write)| {
+            !self.committed.contains_key(key) && self.superseded_at(session, write.connection).is_some()
+        })
+    }
+}
+
+impl Checks {
+    /// A request has arrived. A handshake counts as a createSession with xid 0.
+    pub(crate) fn on_request_arrived(&mut self, connection: &mut Connection, xid: i32, op: Option<OpCode>) {
+        self.check_progress(connection);
+        let (round, leaderless_since) =
+            (self.ledger.rounds[connection.server], self.leaderless_since(connection.server));
+        let request = Request { xid, op, round, arrived_at: self.now, leaderless_since };
+        if xid < 0 {
+            return connection.reserved.push_back(request);
+        }
+        if connection.pending.is_empty() {
+            connection.waits_since = round;
+        }
+        connection.pending.push_back(request);
+        if let Some(session) = connection.session.filter(|_| request.is_write()) {
+            self.ledger.record(connection, session, request);
+        }
+    }
+
+    /// Runs whenever the client sends something, be it a ping or its FIN.
+    pub(crate) fn check_progress(&mut self, connection: &Connection) {
+        let rounds = self.ledger.rounds[connection.server] - connection.waits_since;
+        if let Some(request) = connection.pending.front().filter(|_| rounds > ROUNDS_MAX && !connection.is_blocked) {
+            let text = format!("{} has no response after {rounds} later writes in a row", label(connection, request));
+            self.fail("Stalled", text);
+        }
+    }
+
+    pub(crate) fn on_handshake_sent(&mut self, connection: &mut Connection, response: &ConnectResponse) {
+        let Some(request) = connection.pending.pop_front() else { return };
+        connection.waits_since = self.ledger.rounds[connection.server];
+        // A refusal does not show whether the server is read-only.
+        connection.is_read_only = response.read_only == Some(true) || self.is_read_only(connection.server);
+        self.check_has_leader(connection, &request);
+        if response.timeout_ms <= 0 || connection.is_read_only {
+            return;
+        }
+        let session = response.session;
+        connection.session = Some(session);
+        // A local session is resumed without the leader.
+        if self.ledger.commits_handshakes && !self.is_mixed && !self.is_local(session) {
+            self.ledger.fences.insert((session, connection.number), self.now);
+        }
+        for request in connection.pending.clone().into_iter().filter(Request::is_write) {
+            self.ledger.record(connection, session, request);
+        }
+    }
+
+    /// A response or a watch event is sent. The client checks their order.
+    pub(crate) fn on_response_sent(&mut self, connection: &mut Connection, header: ReplyHeader) {
+        let h = connection.server;
+        if header.xid == XID_EVENT {
+            // The model can lag behind a fuzzy snapshot.
+            if header.zxid > self.model.last && !self.is_mixed {
+                self.fail(
+                    "Watch",
+                    format!("server {} sends an event of {}, which is not committed", h + 1, header.zxid),
+                );
+            }
+            return;
+        }
+        let queue = if header.xid.0 < 0 { &mut connection.reserved } else { &mut connection.pending };
+        let position = queue.iter().position(|request| request.xid == header.xid.0);
+        let Some(request) = position.and_then(|position| queue.remove(position)) else { return };
+        self.check_has_leader(connection, &request);
+        if header.xid.0 > 0 {
+            connection.waits_since = self.ledger.rounds[h];
+        }
+        let Some(session) = connection.session else { return };
+        let is_sync = request.op == Some(OpCode::Sync) && !self.has_foreign_led;
+        if header.error == 0 && (is_sync || request.is_write()) {
+            self.ledger.fences.entry((session, connection.number)).or_insert(self.now);
+        }
+        if request.is_write() {
+            self.on_write_response(connection, session, &request, header);
+        }
+    }
+
+    fn check_has_leader(&mut self, connection: &Connection, request: &Request) {
+        if request.leaderless_since.is_none() || connection.is_read_only {
+            return;
+        }
+        if request.leaderless_since == self.leaderless_since(connection.server) {
+            let text = format!("{} gets a response, although the server has no leader", label(connection, request));
+            self.fail("Leaderless", text);
+        }
+        self.count("requests held");
+    }
+
+    fn on_write_response(
+        &mut self,
+        connection: &Connection,
+        session: SessionId,
+        request: &Request,
+        header: ReplyHeader,
+    ) {
+        let h = connection.server;
+        let committed = self.ledger.committed.get(&(session, request.xid)).map(|(zxid, _)| *zxid);
+        let is_local_close = request.op == Some(OpCode::CloseSession) && self.is_local(session);
+        if committed.is_none() && (header.error == ErrorCode::NotReadOnly.number() || is_local_close) {
+            return;
+        }
+        if committed != Some(header.zxid) {
+            let label = label(connection, request);
+            let text = format!("{label} gets a response at {}; its transaction is {committed:?}", header.zxid);
+            return self.fail("ExactlyOnce", text);
+        }
+        self.ledger.rounds[h] += u64::from(request.round == self.ledger.rounds[h]);
+        if let Some(began) = self.last_hold(h).filter(|began| request.arrived_at < *began) {
+            let was_proposed = self.broadcast.get(&header.zxid).is_some_and(|broadcast| broadcast.at < began);
+            self.count(if was_proposed { "writes recovered" } else { "writes resubmitted" });
+        }
+    }
+
+    /// A transaction is committed, which was first proposed at `proposed_at`.
+    pub(super) fn check_write(&mut self, entry: &TxnEntry, proposed_at: u64) {
+        let (session, xid, zxid) = (entry.header.session, entry.header.cxid, entry.header.zxid);
+        let describe = || format!("request {} of session {session} is committed at {zxid}", xid);
+        if xid <= 0 && !matches!(entry.txn, Txn::CreateSession { .. }) {
+            return;
+        }
+        let is_executed = !matches!(entry.txn, Txn::Error { code } if code == ErrorCode::SessionMoved.number());
+        if let Some((first, _)) = self.ledger.committed.insert((session, xid), (zxid, is_executed)) {
+            return self.fail("ExactlyOnce", format!("{} and at {first}", describe()));
+        }
+        let Some(write) = self.ledger.arrived.get(&(session, xid)).filter(|_| !is_refused(&entry.txn)) else { return };
+        let was_executed =
+            |xid: &i32| self.ledger.committed.get(&(session, *xid)).is_some_and(|(_, executed)| *executed);
+        if let Some(at) = self.ledger.superseded_at(session, write.connection).filter(|at| *at < proposed_at) {
+            let text = format!("{}; it was proposed {} us after the session had moved", describe(), proposed_at - at);
+            self.fail("StaleWrite", text);
+        } else if let Some(previous) = write.previous.filter(|previous| !was_executed(previous)) {
+            self.fail("NoHole", format!("{} without request {} of the same connection", describe(), previous));
+        }
+    }
+}
+
+fn label(connection: &Connection, request: &Request) -> String {
+    let (session, at) = (connection.session.unwrap_or(SessionId::NONE), request.arrived_at);
+    format!(
+        "request {} ({}) of session {session}, which reached server {} at {}.{:06},",
+        request.xid,
+        request.op.map_or("unknown", OpCode::name),
+        connection.server + 1,
+        at / 1_000_000,
+        at % 1_000_000
+    )
+}
