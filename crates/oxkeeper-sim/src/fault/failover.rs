@@ -63,7 +63,7 @@ pub(crate) fn steps_before(options: &RunOptions, at: u64, fault: &Fault) -> Vec<
     for _ in 0..if options.network_faults { r.below(3) } else { 0 } {
         // About twice the time to reconnect, resume the session and sync.
         let before = r.below(2_000 + 30 * delay + 4 * sync) << r.below(3);
-        let scale = 2 * delay << r.below(8);
+        let scale = delay << r.between(1, 8);
         steps.push((before, Step::Abandon { stuck_us: before + r.below(scale) }));
     }
     steps
