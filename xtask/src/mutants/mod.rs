@@ -5,6 +5,7 @@
 //! lost. The built-in mutants (`oxkeeper-sim --all-mutants`) need no extra build.
 
 mod clients;
+mod failover;
 mod hunt;
 mod local_sessions;
 mod members;
@@ -45,6 +46,7 @@ fn all() -> impl Iterator<Item = &'static Mutant> {
         .flatten()
         .chain(observers::MUTANTS)
         .chain(transfer::MUTANTS)
+        .chain(failover::MUTANTS)
         .chain(local_sessions::MUTANTS)
         .chain(operator::MUTANTS)
         .chain(oracle::MUTANTS)

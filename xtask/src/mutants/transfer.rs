@@ -28,15 +28,9 @@ pub const MUTANTS: &[Mutant] = &[
     },
     Mutant {
         name: "transfer-told-to-all",
-        what: "transfer messages also go to peers without the capability flag",
+        what: "transfer and failover messages also go to peers without the capability flag",
         like: "",
-        edits: &[("replica/src/transfer/protocol.rs", "protocol_version & CAPABILITY != 0", "true")],
-    },
-    Mutant {
-        name: "transfer-without-deadline",
-        what: "a server keeps its clients for as long as it waits for the designated leader",
-        like: "",
-        edits: &[("replica/src/transfer/protocol.rs", "Millis(2 * self.phase_time.0)", "Millis(600_000)")],
+        edits: &[("replica/src/consensus.rs", "version & flags != 0", "true")],
     },
     Mutant {
         name: "transfer-keeps-stale-connection",

@@ -105,7 +105,7 @@ pub const MUTANTS: &[Mutant] = &[
         name: "foreign-transaction-kept",
         what: "a learner that has a transaction which was never committed keeps it and gets the rest",
         like: "2845",
-        edits: &[("zab/src/sync_plan.rs", "previous == learner_last || is_epoch_start", "true")],
+        edits: &[("zab/src/sync_plan.rs", "previous == learner_last || learner_last.counter() == 0", "true")],
     },
     Mutant {
         name: "log-sent-beyond-its-commits",
