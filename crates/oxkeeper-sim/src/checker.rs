@@ -131,7 +131,6 @@ impl World {
                             check.on_role_left(h, previous);
                         }
                         check.on_serve(h, mode);
-                        check.on_serve(h, mode);
                     }
                     Control::Established { conn, session, timeout } => {
                         check.on_connection_established(h, conn, session, timeout);

@@ -243,8 +243,10 @@ impl Checks {
             return self.fail("ExactlyOnce", format!("{} and at {first}", describe()));
         }
         let Some(write) = self.ledger.arrived.get(&(session, xid)).filter(|_| !is_refused(&entry.txn)) else { return };
+        // As in ZooKeeper, a closeSession succeeds on a connection that no longer owns the session.
+        let is_close = matches!(entry.txn, Txn::CloseSession { .. });
         let was_executed =
-            |xid: &i32| self.ledger.committed.get(&(session, *xid)).is_some_and(|(_, executed)| *executed);
+            |xid: &i32| self.ledger.committed.get(&(session, *xid)).is_some_and(|(_, executed)| *executed || is_close);
         if let Some(at) = self.ledger.superseded_at(session, write.connection).filter(|at| *at < proposed_at) {
             let text = format!("{}; it was proposed {} us after the session had moved", describe(), proposed_at - at);
             self.fail("StaleWrite", text);
