@@ -14,7 +14,7 @@ use crate::consensus::Consensus;
 use crate::extension::{self, Message, is_transfer_packet};
 use crate::failover::{DisconnectReason, Failover, MOVE_XID};
 use crate::input::Now;
-use crate::output::{Effects, Mode, Outputs, PeerOutput};
+use crate::output::{CloseReason, Effects, Mode, Outputs, PeerOutput};
 use crate::pipeline::flight::{ClientSync, Flight, Origin, Proposed};
 use crate::pipeline::prep::{PrepRequest, Prepared};
 use crate::service::Service;
@@ -235,7 +235,14 @@ impl Ensemble {
     }
 
     pub fn propose(&mut self, cx: &mut Step, service: &mut Service, origin: Origin, request: &PrepRequest<'_>) {
-        let Some(zxid) = self.next_zxid(cx, service) else { return };
+        let Some(zxid) = self.next_zxid(cx, service) else {
+            // A hold replays requests, but finds a new session's handshake only by its transaction.
+            if let Origin::Handshake { conn, .. } = origin {
+                service.clients.on_disconnected(conn);
+                cx.out.close(conn, CloseReason::NotServing);
+            }
+            return;
+        };
         let txn = service.prepare(cx, Some(self.zab()), zxid, origin, request);
         self.broadcast(cx, service, zxid, txn);
     }
