@@ -106,8 +106,8 @@ impl Clients {
         match (self.forwards_to(upstream), self.mode) {
             (Some(upstream), _) => self.forward(cx, request, lacks_space, upstream),
             (None, Mode::ReadOnly) => self.refuse_write(cx, &request),
-            // The connection is being closed.
-            (None, Mode::Looking) => {}
+            // The connection is being closed, or the role has ended on the upgrade that precedes this request.
+            (None, Mode::Looking) => self.retain(&request, request.op == OpCode::Sync),
             (None, _) => return self.accept(cx, request, lacks_space),
         }
         None

@@ -194,6 +194,16 @@ fn suspension_defers_responses_and_replays_the_rest_in_order() {
 }
 
 #[test]
+fn request_whose_processing_ended_the_role_is_replayed() {
+    let mut follower = Follower::new();
+    follower.suspend();
+    assert!(follower.submit(1, 1).is_empty());
+    follower.enter(FOLLOWING);
+    follower.resume();
+    assert_eq!(follower.released(), ["submit 1"]);
+}
+
+#[test]
 fn sync_before_a_committed_write_gets_its_response_first() {
     let mut follower = Follower::new();
     for (xid, op) in [(1, OpCode::Sync), (2, OpCode::Delete), (3, OpCode::Sync)] {
