@@ -283,6 +283,10 @@ impl Failover {
         let Some(hold) = self.hold.take() else { return };
         cx.signals.failover_events.push(FailoverEvent::Closed { held: cx.now.monotonic - hold.since, reason });
         clients.disconnect_all(cx.out);
+        // The hold can time out between becoming the leader and the next apply. A leader must know every session.
+        if clients.is_primary() {
+            clients.sessions_mut().restart(cx.tree.sessions().iter(), cx.now.monotonic);
+        }
         clients.serve_role(cx.out);
     }
 }
