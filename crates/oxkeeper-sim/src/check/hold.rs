@@ -7,7 +7,7 @@ use crate::host::Running;
 use oxkeeper_replica::output::Mode;
 use oxkeeper_types::{ConnId, Epoch, Millis, SessionId};
 use oxkeeper_zab::RoleChange;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// A tick, if longer, replaces it, but no run has such ticks.
 const HOLD_MAX: Millis = Millis(2000);
@@ -17,6 +17,8 @@ const HOLD_MAX: Millis = Millis(2000);
 pub(super) struct HoldView {
     /// The established connections, with their sessions and timeouts.
     pub connections: BTreeMap<ConnId, (SessionId, Millis)>,
+    /// The replica may hold a disconnect, and establish the connection before it replays that.
+    pub closed: BTreeSet<ConnId>,
     is_read_only: bool,
     /// By Zab's role, not the serving mode: the simulated microseconds and the core's round at which it lost its leader.
     leaderless: Option<(u64, u64)>,
@@ -60,7 +62,9 @@ impl Checks {
     }
 
     pub(crate) fn on_connection_established(&mut self, h: usize, conn: ConnId, session: SessionId, timeout: Millis) {
-        self.holds[h].connections.insert(conn, (session, timeout));
+        if !self.holds[h].closed.contains(&conn) {
+            self.holds[h].connections.insert(conn, (session, timeout));
+        }
     }
 
     pub(crate) fn on_truncation(&mut self, h: usize) {

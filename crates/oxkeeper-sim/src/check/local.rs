@@ -40,7 +40,9 @@ impl Checks {
 
     /// `reason` is `None` if the replica did not close the connection itself.
     pub fn on_connection_closed(&mut self, h: usize, conn: ConnId, reason: Option<CloseReason>) {
-        self.holds[h].connections.remove(&conn);
+        if self.holds[h].connections.remove(&conn).is_none() {
+            self.holds[h].closed.insert(conn);
+        }
         let Some((session, timeout)) = self.session_views[h].local.remove(&conn) else { return };
         let silence = self.silence(h, session);
         if reason == Some(CloseReason::SessionExpired) && self.is_local(session) && silence < timeout {
