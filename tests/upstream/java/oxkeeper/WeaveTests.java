@@ -12,10 +12,12 @@ import java.security.KeyPair;
 import java.security.KeyPairGenerator;
 import java.util.HashMap;
 import java.util.Map;
+import net.bytebuddy.asm.Advice;
 import net.bytebuddy.dynamic.ClassFileLocator;
 import net.bytebuddy.implementation.MethodCall;
 import net.bytebuddy.implementation.StubMethod;
 import org.apache.zookeeper.server.embedded.ZookeeperServeInfo.ServerInfo;
+import org.apache.zookeeper.server.quorum.Members;
 
 /** Adapts the helpers of ZooKeeper's tests to a server process. No assertion is changed. */
 public final class WeaveTests {
@@ -31,8 +33,18 @@ public final class WeaveTests {
         // The mock only maps localhost to 127.0.0.1, and needs a library that patches the JDK.
         Weave.redefine(PACKAGE + "server.SSLHostnameVerificationTest", classes)
             .method(nameEndsWith("DNSMocks")).intercept(StubMethod.INSTANCE).make().saveIn(into);
+        // Clients stay connected through an election, so the test can get here before the roles are next polled.
+        Weave.redefine(PACKAGE + "test.ReconfigTest", classes)
+            .visit(Advice.to(CurrentRoles.class, classes).on(named("getLeaderId"))).make().saveIn(into);
         signWithSha256("common.ssl.OCSPHandler", classes, into);
         signWithSha256("server.quorum.QuorumSSLTest$OCSPHandler", classes, into);
+    }
+
+    static final class CurrentRoles {
+        @Advice.OnMethodEnter
+        static void enter() {
+            Members.learnRoles();
+        }
     }
 
     /** Replaces a method with the one of the same name in this class. */
@@ -49,13 +61,13 @@ public final class WeaveTests {
         Files.writeString(file, bytes.replace("\013SHA1withRSA", "\015SHA256withRSA"), StandardCharsets.ISO_8859_1);
     }
 
-    /** The integer metrics of `mntr`. */
+    /** The numeric metrics of `mntr`, from all servers, as they would share them in one JVM. */
     public static Map<String, Object> currentServerMetrics() {
         Map<String, Object> metrics = new HashMap<>();
-        for (String line : ProcessFactory.askLatest("mntr").split("\n")) {
-            if (line.matches("zk_.*\t-?\\d+")) {
+        for (String line : (Members.askAll("mntr") + ProcessFactory.askLatest("mntr")).split("\n")) {
+            if (line.matches("zk_.*\t-?\\d+(\\.\\d+)?")) {
                 String[] fields = line.substring("zk_".length()).split("\t");
-                metrics.put(fields[0], Long.parseLong(fields[1]));
+                metrics.put(fields[0], fields[1].contains(".") ? (Object) Double.valueOf(fields[1]) : Long.valueOf(fields[1]));
             }
         }
         return metrics;

@@ -12,6 +12,7 @@ import java.util.List;
 import java.util.Map;
 import java.util.Set;
 import java.util.concurrent.ConcurrentHashMap;
+import java.util.stream.Collectors;
 import org.apache.zookeeper.server.ZooKeeperServer;
 import org.apache.zookeeper.server.quorum.QuorumPeer.LearnerType;
 import org.apache.zookeeper.server.quorum.QuorumPeer.ServerState;
@@ -127,6 +128,11 @@ public final class Members {
     /** Who waits until a server is up finds its role in the fields, too. */
     public static void learnRoles() {
         RUNNING.keySet().forEach(Members::learnRole);
+    }
+
+    /** The responses of all members to a four-letter word. */
+    public static String askAll(String word) {
+        return RUNNING.keySet().stream().map(peer -> Servers.ask(peer.getClientAddress(), word)).collect(Collectors.joining());
     }
 
     /** The zxid that `srvr` tells, which is that of the last transaction applied. */
