@@ -1,0 +1,214 @@
+"""What unmodified clients see when an ensemble loses its leader. `run` starts this; TEST_FULL=yes selects the long form."""
+
+import logging
+import os
+import re
+import signal
+import subprocess
+import sys
+import time
+import traceback
+from functools import partial
+
+from launcher import HOST, QUICK_JVM, TIMEOUT, Scope, Server, command, query, start_all
+from workload import Workload, address, wait
+
+BINARY = os.environ["OXKEEPER_BIN"]
+FULL = os.environ.get("TEST_FULL") == "yes"
+# A server holds its connections for a tick. The default tick is long, so that a slow machine can elect a leader in time.
+# Scenarios that wait for a timeout use a short one.
+LONG_TICK, SHORT_TICK = "tickTime=10000", "tickTime=2000"
+
+
+def start(scope, layout="ooo", settings=""):
+    """One letter per server: `o` for Oxkeeper, `j` for ZooKeeper. Server 3 leads, and a fourth is an observer."""
+    programs = [command("3.9.5" if kind == "j" else BINARY) for kind in layout]
+    servers = [Server(scope, program=program, myid=n + 1) for n, program in enumerate(programs)]
+    members = [server.member() + ":observer" * (server.myid == 4) for server in servers]
+    for server in servers:
+        server.configure("preAllocSize=1024", LONG_TICK, settings, *members)
+    start_all(servers[1:3])
+    start_all([servers[0], *servers[3:]])
+    return servers
+
+
+def leader(servers):
+    deadline = time.monotonic() + TIMEOUT
+    while time.monotonic() < deadline:
+        for server in servers:
+            if "Mode: leader" in server.query("srvr"):
+                return server
+        time.sleep(0.01)
+    raise AssertionError("no leader was elected")
+
+
+def move_leader(target):
+    """Retries, because a transfer is refused while its target is catching up."""
+    argv = [BINARY, "cli", "-server", address(target), "move-leader", str(target.myid)]
+    wait("the transfer", lambda: subprocess.run(argv, capture_output=True, timeout=TIMEOUT, check=False).returncode == 0)
+
+
+def counters(server):
+    """The server's leader changes, by result."""
+    metrics = query((HOST, server.admin_port), "GET /metrics HTTP/1.0\r\nHost: localhost\r\n\r\n")
+    counts = re.findall(r'oxkeeper_leader_changes_total\{result="(\w+)"\} (\d+)', metrics)
+    return {result: int(count) for result, count in counts if count != "0"}
+
+
+def kept(server):
+    """How often the server has kept its connections. It must never have closed them."""
+    counts = counters(server)
+    assert set(counts) <= {"kept"}, f"server {server.myid} closed its connections: {counts}"
+    return counts.get("kept", 0)
+
+
+def crash(victim, load, hosts):
+    """Kills and restarts the leader. The clients on `hosts` must make progress without it."""
+    before = [kept(host) for host in hosts]
+    victim.stop()
+    load.wait_for_progress()
+    for host, count in zip(hosts, before, strict=True):
+        assert kept(host) > count, f"server {host.myid} kept no connections; disconnected: {load.disconnected()}"
+    victim.start()
+    victim.wait()
+
+
+def followers(scope, kills=200 if FULL else 3, settings=""):
+    """Both followers have clients, so one of them takes its clients into the leader's role."""
+    *hosts, victim = servers = start(scope, settings=settings)
+    load = Workload(scope, victim, [address(host) for host in hosts])
+    for _ in range(kills):
+        move_leader(victim)
+        crash(victim, load, hosts)
+    if "localSessions" in settings:
+        assert all("zk_local_sessions\t2\n" in host.query("mntr") for host in hosts), "the sessions are not local"
+    return f"{kills} kills, {load.check_undisturbed(servers)}"
+
+
+def successors(scope, layout, kills=30):
+    """One server has all clients. Each kill hits the leader that the previous one elected, unless that is this server."""
+    servers = start(scope, layout)
+    host = servers[3] if len(servers) == 4 else servers[0]
+    load = Workload(scope, host, [address(host)])
+    transfers = 0
+    for _ in range(kills):
+        if leader(servers) is host:
+            move_leader(servers[2])
+            transfers += 1
+        crash(leader(servers), load, [host])
+    return f"{kills} kills, {transfers} after a transfer, {load.check_undisturbed(servers)}"
+
+
+def freeze(victim, servers):
+    """Suspends the leader until the others have replaced it."""
+    victim.freeze()
+    leader([server for server in servers if server is not victim])
+
+
+def thaw(victim):
+    victim.process.send_signal(signal.SIGCONT)
+    victim.wait("srvr", "Mode: follower")
+
+
+def frozen(scope):
+    *hosts, victim = servers = start(scope, settings=SHORT_TICK)
+    load = Workload(scope, victim, [address(host) for host in hosts])
+    for _ in range(3):
+        move_leader(victim)
+        before = [kept(host) for host in hosts]
+        freeze(victim, servers)
+        load.wait_for_progress()
+        assert all(kept(host) > count for host, count in zip(hosts, before, strict=True)), "no connections were kept"
+        thaw(victim)
+    return load.check_undisturbed(servers)
+
+
+def deposed(scope):
+    """The clients are on the frozen leader itself."""
+    servers = start(scope, settings=SHORT_TICK)
+    victim = servers[2]
+    load = Workload(scope, victim, [address(victim)])
+    for _ in range(5):
+        move_leader(victim)
+        load.wait_for_progress()
+        freeze(victim, servers)
+        thaw(victim)
+    return load.check_undisturbed(servers)
+
+
+def disabled(scope):
+    *hosts, victim = servers = start(scope, settings="keepConnectionsOnLeaderLoss=false")
+    load = Workload(scope, victim, [address(host) for host in hosts])
+    victim.restart()
+    for client in [*load.clients, load.recipes]:
+        client.wait("disconnected")
+    load.recipes.wait("latch lost")
+    assert all(set(counters(host)) == {"disabled"} for host in hosts), [counters(host) for host in hosts]
+    return load.check_writes(servers)
+
+
+def no_quorum(scope):
+    host, *others = servers = start(scope, settings=SHORT_TICK)
+    load = Workload(scope, host, [address(host)])
+    for server in others:
+        server.freeze()
+    for server in others:
+        server.stop()
+    for client in [*load.clients, load.recipes]:
+        client.wait("disconnected")
+    start_all(others)
+    assert counters(host) == {"timeout": 1}, counters(host)
+    return load.check_writes(servers)
+
+
+def roaming(scope, layout, kills):
+    """The clients know every server, so those of a killed leader move their sessions during the election."""
+    servers = start(scope, layout)
+    load = Workload(scope, servers[0], [address(*servers)])
+    for _ in range(kills):
+        victim = leader(servers)
+        victim.stop()
+        load.wait_for_progress()
+        victim.start()
+        victim.wait()
+    return f"{kills} kills, {load.check_writes(servers)}"
+
+
+SCENARIOS = {
+    "followers": followers,
+    "successors": partial(successors, layout="ooo"),
+    "observer": partial(successors, layout="oooo"),
+    "local-sessions": partial(followers, kills=20, settings="localSessionsEnabled=true\nlocalSessionsUpgradingEnabled=true"),
+    "frozen": frozen,
+    "deposed": deposed,
+    "disabled": disabled,
+    "no-quorum": no_quorum,
+    "roaming": partial(roaming, layout="ooo", kills=10),
+    "one-zookeeper": partial(roaming, layout="ooj", kills=4),
+    "two-zookeepers": partial(roaming, layout="jjo", kills=4),
+}
+
+
+def passes(name):
+    started = time.monotonic()
+    with Scope("failover") as scope:
+        try:
+            summary = SCENARIOS[name](scope)
+        except (AssertionError, OSError, RuntimeError) as error:
+            traceback.print_exc()
+            scope.print_logs()
+            print(f"FAIL {name}: {error!r}", flush=True)
+            return False
+    print(f"ok {name}: {summary} ({time.monotonic() - started:.1f} s)", flush=True)
+    return True
+
+
+if __name__ == "__main__":
+    logging.disable()
+    os.environ["SERVER_JVMFLAGS"] = QUICK_JVM
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))
+    names = sys.argv[1:] or (SCENARIOS if FULL else ["followers"])
+    if not set(names) <= set(SCENARIOS):
+        sys.exit(f"unknown scenario; choose from {', '.join(SCENARIOS)}")
+    results = [passes(name) for name in names]
+    sys.exit(not all(results))
