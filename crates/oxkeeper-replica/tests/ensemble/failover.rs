@@ -150,6 +150,22 @@ fn connections_survive_the_loss_of_the_next_leader() {
 }
 
 #[test]
+fn write_that_the_same_leader_has_yet_to_commit_is_not_replayed() {
+    let (mut c, leader) = keeping(3, 0, |_, _| {});
+    let conn = c.client(1);
+    c.run_until("delivery", Cluster::is_idle);
+    // Neither follower gets the proposal, so it is outstanding when server 1 returns.
+    c.frozen = Some(2);
+    write(&mut c, 1, conn, 1);
+    c.isolated = Some(1);
+    c.run_until("the proposal", Cluster::is_idle);
+    (c.frozen, c.isolated) = (None, None);
+    c.cut(1, leader);
+    assert_eq!(xids(&mut c, 1, conn, 1), [1]);
+    assert_eq!(writes(&mut c, 1), 1);
+}
+
+#[test]
 fn follower_resumes_under_the_same_leader_but_an_observer_does_not() {
     for events in 0..8 {
         let (mut c, leader) = keeping(3, 1, |_, _| {});
@@ -188,6 +204,22 @@ fn isolated_server_responds_to_nothing_and_closes_at_the_deadline() {
     let lost_at = c.now.monotonic;
     assert_eq!(close_reason(&mut c, 1, conn), DisconnectReason::Timeout);
     assert_eq!((c.got(1, conn), c.now.monotonic - lost_at), (&[Got::Closed][..], Millis(2000)));
+}
+
+#[test]
+fn new_leader_whose_own_hold_times_out_still_knows_the_sessions() {
+    let (mut c, leader) = keeping(3, 0, |_, _| {});
+    let (conn, session, password) = c.session(2);
+    c.run_until("delivery", Cluster::is_idle);
+    // A hold ends in an apply, so this one outlasts the election.
+    c.behind = Some(2);
+    c.kill(leader);
+    assert_eq!(close_reason(&mut c, 2, conn), DisconnectReason::Timeout);
+    assert_eq!(c.leader(), Some(2));
+    c.behind = None;
+    let conn = c.open(2, session, password);
+    c.run_until("the handshake", |c| !c.got(2, conn).is_empty());
+    assert_eq!(c.got(2, conn), [Got::Connected { session, password }]);
 }
 
 #[test]
