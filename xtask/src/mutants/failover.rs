@@ -39,13 +39,9 @@ pub const MUTANTS: &[Mutant] = &[
     },
     Mutant {
         name: "failover-responds-leaderless",
-        what: "a server responds to pings during a hold",
+        what: "a server responds to pings and reads during a hold",
         like: "",
-        edits: &[(
-            "server/src/client/requests.rs",
-            "«is_held(port)» {\n            return Ok(false);\n        }\n        if !self.touched",
-            "false",
-        )],
+        edits: &[("server/src/client/requests.rs", "port.serving.role() == Mode::Looking", "false")],
     },
     Mutant {
         name: "failover-events-lost",

@@ -116,6 +116,10 @@ const GAPS: &[(&str, &str)] = &[
         "it needs files that have lost a membership that the tree still has; `replica::reconfigure` has a test",
     ),
     ("outdated-list-returns", "it needs a file-based membership change between reconfigs; `zab::election` has a test"),
+    (
+        "failover-without-barrier",
+        "it needs a follower that returns to the same leader before its write commits; `replica/tests/ensemble/failover.rs` covers that",
+    ),
     ("certain-from-the-answer", "responses take less than the third of the timeout that is held in reserve"),
 ];
 
