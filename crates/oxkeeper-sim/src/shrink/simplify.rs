@@ -49,7 +49,11 @@ pub const SETTINGS: &[Setting] = &[
         |o| o.local_sessions.map(|_| "sessions are local".to_string()),
         |o| o.local_sessions = None,
     ),
-    setting("weights", |o| o.weighted.then(|| "voters have weights".to_string()), |o| o.weighted = false),
+    setting(
+        "weights",
+        |o| o.weighted.then(|| "voters have weights".to_string()),
+        |o| (o.weighted, o.weights) = (false, Vec::new()),
+    ),
     setting("observers", |o| (o.observers > 0).then(|| format!("{} observers", o.observers)), |o| o.observers = 0),
     setting(
         "observer-masters",
@@ -62,6 +66,7 @@ pub const SETTINGS: &[Setting] = &[
         |o| {
             if o.voters > 3 {
                 (o.voters, o.weighted, o.members, o.left_dead) = (3, false, Members::Same, LeftDead::Nobody);
+                o.weights.clear();
             }
         },
     ),
