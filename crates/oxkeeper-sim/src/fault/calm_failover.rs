@@ -49,6 +49,8 @@ impl World {
         if !self.run_until(killed_at + FAILOVER_US) {
             return false;
         }
+        let successor = self.find(Target::Leader);
+        survivors.retain(|(_, (_, server))| self.options.knobs.leader_serves || *server != successor);
         for (c, conn) in survivors {
             self.check.count("clients through a calm failover");
             if self.clients[c].conn != Some(conn) || self.clients[c].has_waited_since(killed_at) {
