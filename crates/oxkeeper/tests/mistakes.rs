@@ -323,7 +323,9 @@ fn writes_that_a_rolled_back_majority_lacks_are_kept() {
 
 #[test]
 fn ordinary_catch_ups_leave_no_copies() {
-    let mut ensemble = Ensemble::with_node("catch-up", "commitLogCount=500\nsnapshotSizeFactor=-1\n", "/a");
+    // After a hold, the new leader would keep more than commitLogCount for a while.
+    let settings = "commitLogCount=500\nsnapshotSizeFactor=-1\nkeepConnectionsOnLeaderLoss=false\n";
+    let mut ensemble = Ensemble::with_node("catch-up", settings, "/a");
     for _ in 0..3 {
         let (leader, _) = ensemble.wait_for_leader(3);
         let snapshots = |ensemble: &Ensemble| ensemble.log(leader).matches("installed the leader's snapshot").count();
