@@ -115,6 +115,8 @@ def frozen(scope):
     load = Workload(scope, victim, [address(host) for host in hosts])
     for _ in range(3):
         move_leader(victim)
+        # The transfer's own hold must be over, because it would expire before a frozen leader is noticed.
+        load.wait_for_progress()
         before = [kept(host) for host in hosts]
         freeze(victim, servers)
         load.wait_for_progress()
