@@ -85,9 +85,9 @@ impl Relay {
         self.misinformed.take()
     }
 
-    /// Records one of this server's own sessions, unless its owner is known. A leader transfer loses those entries.
-    pub fn adopt(&mut self, session: SessionId) {
-        self.owners.entry(session).or_insert(Sender::OwnClient);
+    /// Records a session that was kept through a change of leader, unless its owner is known.
+    pub fn adopt(&mut self, session: SessionId, owner: Sender) {
+        self.owners.entry(session).or_insert(owner);
     }
 
     pub fn is_owned_by_observer(&self, session: SessionId) -> bool {
@@ -122,7 +122,7 @@ impl Clients {
             // The leader would attribute a control message to this server.
             Packet::Request { request, .. } if OpCode::from_number(request.op).is_none() => return false,
             Packet::Revalidate(Revalidate::Ask { session, .. }) if self.sessions.global().get(*session).is_some() => {
-                self.relay.adopt(*session);
+                self.relay.adopt(*session, Sender::OwnClient);
             }
             Packet::Request { .. } | Packet::Revalidate(Revalidate::Ask { .. }) => {}
             Packet::Ping { touched: Some(touched), .. } if self.role == Role::Learner => {
@@ -135,6 +135,11 @@ impl Clients {
         self.relay.record(Sender::Observer(observer), &mut packet);
         out.send_packet(leader, packet);
         true
+    }
+
+    /// Sees an observer's claim, so that its writes are fenced from the moment that one of these sessions moves.
+    pub fn relay_claim(&mut self, observer: LinkId, listed: &[(SessionId, Millis)]) {
+        listed.iter().for_each(|(session, _)| self.relay.adopt(*session, Sender::Observer(observer)));
     }
 
     /// Returns the observer whose request this packet of the leader responds to.

@@ -20,7 +20,10 @@ impl Ensemble {
                 let Some(epoch) = zab.report().epoch.filter(|_| !self.is_synced()) else { return false };
                 self.failover.on_announcement(epoch, after);
             }
-            (claim @ Message::Claim(_), Some(leader)) if zab.serves_observer(link) => claim.send(leader, cx.out),
+            (Message::Claim(listed), Some(leader)) if zab.serves_observer(link) => {
+                service.clients.relay_claim(link, &listed);
+                Message::Claim(listed).send(leader, cx.out);
+            }
             (Message::Claim(listed), None) if self.consensus.serves_learner(link) => {
                 service.clients.sessions_mut().claim(link, &listed, cx.now.monotonic, |owner| !zab.has_link(owner));
             }

@@ -132,6 +132,19 @@ fn write_on_an_abandoned_connection_is_not_replayed() {
 }
 
 #[test]
+fn master_fences_a_session_that_its_observer_kept() {
+    let (mut c, leader) = keeping(3, 1, |c, _| c.observer_masters = true);
+    let (stale, session, password) = c.session(4);
+    c.kill(leader);
+    assert_eq!(sync(&mut c, 4, stale), 0);
+    // Server 2 leads now, so server 1 is the master.
+    let current = c.open(1, session, password);
+    write(&mut c, 4, stale, 1);
+    c.run_until("the handshake", |c| !c.got(1, current).is_empty() && c.is_idle());
+    assert_eq!(writes(&mut c, 1), 0);
+}
+
+#[test]
 fn connections_survive_the_loss_of_the_next_leader() {
     for events in 0..60 {
         let (mut c, leader) = keeping(5, 0, |_, _| {});
