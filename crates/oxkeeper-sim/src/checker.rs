@@ -86,13 +86,11 @@ impl World {
                 check.on_commit(h, running, committed, &zab, &quorums);
                 check.on_foreign_ack(running, link, zxid, &zab, &quorums, |id| foreign_peers.is_foreign(id));
             }
-            Observation::Asked { asked, is_closed: false, .. } if running.mode == Mode::Follower => {
-                check.on_relayed(h, &asked)
-            }
+            Observation::Asked { asked, is_closed: false, .. } if check.is_follower(h) => check.on_relayed(h, &asked),
             Observation::Asked { asked, persists, is_closed } if !is_closed => check.on_request(h, &asked, &persists),
             Observation::Asked { .. } => {}
             // An observer master must respond in arrival order, whether or not it holds the request.
-            Observation::Held(_) if running.mode == Mode::Follower => {}
+            Observation::Held(_) if check.is_follower(h) => {}
             Observation::Held(link) => check.on_request_held(h, link),
             Observation::Transfer(event) => {
                 trace.note(*now, actor, "transfer", &[], || format!("{event:?}"));

@@ -20,6 +20,8 @@ pub(super) struct HoldView {
     /// The replica may hold a disconnect, and establish the connection before it replays that.
     pub closed: BTreeSet<ConnId>,
     is_read_only: bool,
+    /// By Zab's role. An observer master relays even while it holds its own clients.
+    is_follower: bool,
     /// By Zab's role, not the serving mode: the simulated microseconds and the core's round at which it lost its leader.
     leaderless: Option<(u64, u64)>,
     /// The epoch in which it last had a leader.
@@ -53,6 +55,10 @@ impl Checks {
         self.holds[h].is_read_only
     }
 
+    pub(crate) fn is_follower(&self, h: usize) -> bool {
+        self.holds[h].is_follower
+    }
+
     pub(super) fn last_hold(&self, h: usize) -> Option<u64> {
         self.holds[h].last_began
     }
@@ -73,6 +79,7 @@ impl Checks {
 
     pub(super) fn track_leader(&mut self, h: usize, running: &Running, role: RoleChange) {
         let view = &mut self.holds[h];
+        view.is_follower = matches!(role, RoleChange::Following { serving: true, .. });
         match role {
             RoleChange::Looking => {
                 view.hold.iter_mut().for_each(|hold| hold.has_failed_again |= hold.has_found_leader);

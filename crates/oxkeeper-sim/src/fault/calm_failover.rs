@@ -2,6 +2,7 @@
 //! gets all its responses. The other rules allow a server to close a connection at any time.
 
 use super::Target;
+use crate::foreign::plan::Others;
 use crate::members::Members;
 use crate::random::Random;
 use crate::swarm::RunOptions;
@@ -19,7 +20,13 @@ const POLL_US: u64 = 200_000;
 fn is_eligible(options: &RunOptions) -> bool {
     let has_spare_voter = options.voters >= 3 && !options.weighted && options.members == Members::Same;
     let sends_diffs = options.commit_log_count >= 100 && !options.knobs.force_snapshot_sync;
-    has_spare_voter && sends_diffs && options.counter_max().is_none() && crate::settings::all_keep_connections(options)
+    // A faulty leader may still be waiting for the next dial.
+    let is_honest = !Others::of(options).liars;
+    has_spare_voter
+        && sends_diffs
+        && is_honest
+        && options.counter_max().is_none()
+        && crate::settings::all_keep_connections(options)
 }
 
 impl World {
