@@ -334,12 +334,17 @@ static void resume(void) {
     zhandle_t *other = open_client(10000, NULL);
     clientid_t id = *zoo_client_id(other);
     RC(create(other, p("e"), "", ZOO_EPHEMERAL), ZOK);
+    /* Otherwise the first client would reconnect and take its session back. */
+    int refusing = strand(other);
+    EXPECT(refusing >= 0, "cannot disconnect the first client");
     zhandle_t *heir = open_client(10000, &id);
     EXPECT(zoo_client_id(heir)->client_id == id.client_id, "the session is not resumed");
     RC(zoo_exists(heir, p("e"), 0, &stat), ZOK);
     EXPECT(stat.ephemeralOwner == id.client_id, "its ephemeral");
     RC(zookeeper_close(heir), ZOK);
     RC(zoo_exists(zk, p("e"), 0, &stat), ZNONODE);
+    RC(zoo_set_servers(other, hosts), ZOK);
+    close(refusing);
     for (int i = 0; i < LONG_S * 50 && zoo_state(other) != ZOO_EXPIRED_SESSION_STATE; i++) usleep(20000);
     EXPECT(zoo_state(other) == ZOO_EXPIRED_SESSION_STATE, "the first client does not learn that its session is closed");
     RC(zoo_exists(other, at, 0, &stat), ZINVALIDSTATE);

@@ -117,6 +117,17 @@ static void cut(zhandle_t *h) {
     }
 }
 
+/* Points `h` at a port that refuses connections, until the returned socket is closed. Returns -1 on failure. */
+static int strand(zhandle_t *h) {
+    struct sockaddr_in address = {.sin_family = AF_INET, .sin_addr.s_addr = htonl(INADDR_LOOPBACK)};
+    socklen_t size = sizeof address;
+    char host[32];
+    int fd = socket(AF_INET, SOCK_STREAM, 0);
+    if (bind(fd, (struct sockaddr *)&address, size) || getsockname(fd, (struct sockaddr *)&address, &size)) return -1;
+    snprintf(host, sizeof host, "127.0.0.1:%d", ntohs(address.sin_port));
+    return zoo_set_servers(h, host) == ZOK ? fd : -1;
+}
+
 static int create(zhandle_t *h, const char *path, const char *data, int mode) {
     char made[512];
     return zoo_create(h, path, data, strlen(data), &ZOO_OPEN_ACL_UNSAFE, mode, made, sizeof made);

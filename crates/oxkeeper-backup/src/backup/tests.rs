@@ -175,9 +175,10 @@ fn another_history_that_is_further_ahead_is_refused_until_the_archived_one_retur
 
 #[test]
 fn retention_deletes_nothing_of_a_history_that_was_rolled_back() {
-    let connections = ["a@1 . ab abc", "axyz@4 .", "axyz axyzu axyzuv .", "axyzuv axyzuvw axyzuvwt ."];
+    // A snapshot ends its connection, because a segment is not rotated while its snapshot is being written.
+    let connections = ["a@1 .", "ab abc .", "axyz@4 .", "axyz axyzu axyzuv .", "axyzuv axyzuvw axyzuvwt ."];
     let recorded = record_with(&connections, Some(Duration::from_secs(1)), Duration::from_secs(2));
-    assert_eq!(recorded.ranges(), [(1, 3), (6, 8), (8, 8)]);
+    assert_eq!(recorded.ranges(), [(1, 3), (3, 3), (6, 8), (8, 8)]);
     assert!(recorded.restores(Some(Point::Zxid(Zxid(3))), "abc"));
 }
 
