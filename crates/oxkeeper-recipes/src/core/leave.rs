@@ -13,16 +13,30 @@ pub struct Leave {
     unanswered: bool,
     /// Names that are to go, the one that is being removed last.
     doomed: Vec<String>,
+    /// The write that orders this server after any lost creation is in flight.
+    awaits_barrier: bool,
 }
 
 impl Leave {
     pub(super) fn new(dir: &str, prefix: &str, unanswered: bool) -> Leave {
-        Leave { dir: dir.to_string(), prefix: prefix.to_string(), unanswered, doomed: Vec::new() }
+        Leave {
+            dir: dir.to_string(),
+            prefix: prefix.to_string(),
+            unanswered,
+            doomed: Vec::new(),
+            awaits_barrier: false,
+        }
     }
 
-    fn begin(&self) -> Step<()> {
-        let path = self.dir.clone();
-        Step::Ask(if self.unanswered { Ask::Sync { path } } else { Ask::Children { path } })
+    /// The barrier deletes the bare prefix, which never exists. A sync would not do, because a ZooKeeper leader that has lost
+    /// its quorum still responds to one.
+    fn begin(&mut self) -> Step<()> {
+        self.awaits_barrier = self.unanswered;
+        if self.unanswered { Step::Ask(Ask::Delete { path: child(&self.dir, &self.prefix) }) } else { self.list() }
+    }
+
+    fn list(&self) -> Step<()> {
+        Step::Ask(Ask::Children { path: self.dir.clone() })
     }
 
     fn remove(&self) -> Step<()> {
@@ -42,13 +56,17 @@ impl Machine for Leave {
             Input::Answer { result, .. } => result,
             Input::Changed(_) => unreachable!("nothing is watched here"),
         };
+        let is_ordered =
+            result.as_ref().err().is_none_or(|error| error.is(ErrorCode::NoNode) || error.is(ErrorCode::NoAuth));
+        if std::mem::take(&mut self.awaits_barrier) && is_ordered {
+            return Ok(self.list());
+        }
         match result {
             Ok(Answer::Names(mut names)) => {
                 names.retain(|name| name.starts_with(&self.prefix));
                 self.doomed = names;
                 Ok(self.remove())
             }
-            Ok(Answer::Done) if self.doomed.is_empty() => Ok(Step::Ask(Ask::Children { path: self.dir.clone() })),
             Ok(Answer::Done) => {
                 self.doomed.pop();
                 Ok(self.remove())

@@ -19,8 +19,8 @@
 //! * **The second node is removed.** Where both creations were carried out, the first in line counts, which stays the first whatever else
 //!   turns up, and the others go.
 //!
-//! Who leaves before a creation was answered cannot create another to be sure. [`Leave`] asks for a sync then: the server answers it
-//! when it has applied all that the leader had taken before it.
+//! Who leaves before a creation was answered cannot create another to be sure. [`Leave`] then sends a write that fails, whose
+//! response has the same effect.
 
 use super::directory::Directory;
 use super::leave::Leave;

@@ -326,7 +326,9 @@ impl World {
         let contender = self.clients[c].contender.as_ref()?;
         match (self.options.planted?, ask, &contender.phase) {
             (Mutant::LockSecondNode, Ask::Delete { .. }, Phase::InLine(_)) => Some(Ok(Answer::Done)),
-            (Mutant::LockLeftUnsynced, Ask::Sync { .. }, _) => Some(Ok(Answer::Done)),
+            (Mutant::LockLeftUnsynced, Ask::Delete { path }, _) if !path.ends_with(|c: char| c.is_ascii_digit()) => {
+                Some(Ok(Answer::Done))
+            }
             _ => None,
         }
     }

@@ -82,16 +82,17 @@ fn a_creation_whose_answer_was_lost_is_found_or_made_again_and_a_second_node_goe
 
 #[test]
 fn who_leaves_before_a_creation_was_answered_asks_a_server_that_has_all() {
+    const BARRIER: &str = "delete /lock/_c_me-lock-";
     let mut turn = turn();
     next(&mut turn, Input::Begin);
     let mut leave = turn.leave();
-    assert_eq!(next(&mut leave, Input::Begin), "sync /lock");
-    assert_eq!(next(&mut leave, lost()), "sync /lock");
-    assert_eq!(next(&mut leave, done()), LOOK);
+    assert_eq!(next(&mut leave, Input::Begin), BARRIER);
+    assert_eq!(next(&mut leave, lost()), BARRIER);
+    assert_eq!(next(&mut leave, refused(ErrorCode::NoNode)), LOOK);
     assert_eq!(next(&mut leave, names(&[])), "()");
     next(&mut turn, lost());
     next(&mut turn, names(&["_c_me-lock-0000000002"]));
-    assert_eq!(next(&mut turn.leave(), Input::Begin), "sync /lock", "an earlier creation may be under way");
+    assert_eq!(next(&mut turn.leave(), Input::Begin), BARRIER, "an earlier creation may be under way");
 }
 
 /// A node that a former session has created under the same id is no lock of ours: it goes with that session.
