@@ -25,6 +25,8 @@ struct State {
     written: Vec<Versions>,
     /// Draws the failures; `None` if there are none.
     faults: Option<Random>,
+    /// A write of the running process has failed.
+    has_failed: bool,
 }
 
 type Versions = (Zxid, Option<Zxid>);
@@ -36,7 +38,7 @@ fn versions(members: &Members) -> Versions {
 impl ConfDir {
     pub fn new(index: usize, options: &RunOptions) -> ConfDir {
         let faults = options.disk_faults.then(|| Random::new(options.seed ^ (index as u64 + 1) << 32, "conf"));
-        ConfDir(Mutex::new(State { files: None, adopted: None, written: Vec::new(), faults }))
+        ConfDir(Mutex::new(State { files: None, adopted: None, written: Vec::new(), faults, has_failed: false }))
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
@@ -45,7 +47,7 @@ impl ConfDir {
 
     pub fn on_start(&self, files: Members) {
         let mut state = self.state();
-        (state.files, state.adopted, state.written) = (Some(files), None, Vec::new());
+        (state.files, state.adopted, state.written, state.has_failed) = (Some(files), None, Vec::new(), false);
     }
 
     /// Returns what the process leaves in the files.
@@ -62,6 +64,10 @@ impl ConfDir {
         state.files.is_some() && state.adopted.is_some_and(|adopted| !state.written.contains(&adopted))
     }
 
+    pub fn has_failed(&self) -> bool {
+        self.state().has_failed
+    }
+
     pub fn heal(&self) {
         self.state().faults = None;
     }
@@ -72,6 +78,7 @@ impl MembershipStore for ConfDir {
         pass_point("before a write");
         let mut state = self.state();
         if state.faults.as_mut().is_some_and(|random| random.chance(FAILURE_PERCENT)) {
+            state.has_failed = true;
             return Err(io::ErrorKind::ReadOnlyFilesystem.into());
         }
         state.written.push(versions(members));

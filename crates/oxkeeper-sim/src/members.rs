@@ -8,6 +8,7 @@ use crate::swarm::RunOptions;
 use crate::trace::Actor;
 use crate::world::{Crash, Event, World};
 use oxkeeper_replica::output::Mode;
+use oxkeeper_storage::recovery::identity::has_data;
 use std::collections::VecDeque;
 
 /// The interval between checks that the current membership serves, so that the next may follow.
@@ -119,7 +120,11 @@ impl World {
 
     fn list_is_in_force(&self) -> bool {
         let leads = |h: usize| self.hosts[h].running.as_ref().is_some_and(|running| running.mode == Mode::Leader);
-        self.changes.turns.is_empty() && self.check.last_leader().is_some_and(leads)
+        // A voter that has never synchronised may be unable to vote, so an operator would not yet remove another.
+        let is_synced = |h: &usize| has_data(&self.hosts[*h].disk, &self.hosts[*h].dirs).unwrap_or(false);
+        self.changes.turns.is_empty()
+            && self.changes.voters().iter().all(is_synced)
+            && self.check.last_leader().is_some_and(leads)
     }
 
     /// A joining server starts first. The others, including a leaving one, follow in random order.

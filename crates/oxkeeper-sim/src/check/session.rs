@@ -14,10 +14,14 @@ use bytes::Bytes;
 use oxkeeper_proto::quorum::{Packet, Revalidate, SessionTouch};
 use oxkeeper_proto::txn::{Txn, TxnEntry};
 use oxkeeper_replica::Input;
+use oxkeeper_replica::transfer::is_transfer_packet;
 use oxkeeper_types::limits::TOUCH_DELAY_MS_MAX;
-use oxkeeper_types::{ConnId, ErrorCode, Millis, SessionId};
+use oxkeeper_types::{ConnId, ErrorCode, Millis, SessionId, Xid};
 use oxkeeper_zab::Input as ZabInput;
 use std::collections::{BTreeMap, BTreeSet};
+
+/// The type of the failover message that lists pairs of session and timeout.
+const CLAIM: Xid = Xid(11);
 
 /// What one input means for session tracking.
 pub enum SessionActivity {
@@ -27,6 +31,8 @@ pub enum SessionActivity {
     OfLearner(Vec<SessionId>),
     /// A client requests to resume the session, or a held request is replayed. The server may renew the session.
     Resumed(SessionId),
+    /// A learner has kept these sessions' connections through a hold. A granted claim renews the session.
+    Claimed(Vec<SessionId>),
     Disconnected(ConnId),
     /// A tick, at which the replica checks for expiry.
     Looks,
@@ -45,6 +51,10 @@ impl SessionActivity {
             };
         };
         match packet {
+            Packet::Request { request, .. } if is_transfer_packet(packet) && request.xid == CLAIM => {
+                let sessions = request.body.chunks(16).filter_map(|pair| pair.first_chunk());
+                Some(SessionActivity::Claimed(sessions.map(|id| SessionId(i64::from_be_bytes(*id))).collect()))
+            }
             Packet::Request { request, .. } => Some(SessionActivity::OfLearner(vec![request.session])),
             Packet::Revalidate(Revalidate::Ask { session, .. }) => Some(SessionActivity::OfLearner(vec![*session])),
             Packet::Ping { touched: Some(touched), .. } => {
@@ -149,6 +159,9 @@ impl Checks {
                         self.record_activity(h, session);
                     }
                 }
+            }
+            SessionActivity::Claimed(sessions) => {
+                sessions.into_iter().for_each(|session| self.on_session_activity(h, SessionActivity::Resumed(session)));
             }
             SessionActivity::Disconnected(conn) => self.on_connection_closed(h, conn, None),
             SessionActivity::Looks => self.session_views[h].has_ticked = true,

@@ -14,6 +14,9 @@ use oxkeeper_replica::output::Mode;
 const PERCENT: u64 = 60;
 /// Longer than any hold.
 const FAILOVER_US: u64 = 2_500_000;
+/// A connection is held for a quarter of its session timeout. An observer needs longer than a follower, because it first waits
+/// for its master.
+const OBSERVER_SESSION_MS_MIN: u64 = 4000;
 const POLL_US: u64 = 200_000;
 
 /// The remaining voters must be a quorum, and no server may need a snapshot or a second election.
@@ -58,6 +61,9 @@ impl World {
         }
         let successor = self.find(Target::Leader);
         survivors.retain(|(_, (_, server))| self.options.knobs.leader_serves || *server != successor);
+        let covers_observers =
+            !self.options.observer_masters || self.options.session_timeout_ms >= OBSERVER_SESSION_MS_MIN;
+        survivors.retain(|(_, (_, server))| covers_observers || *server < self.options.voters);
         for (c, conn) in survivors {
             self.check.count("clients through a calm failover");
             if self.clients[c].conn != Some(conn) || self.clients[c].has_waited_since(killed_at) {

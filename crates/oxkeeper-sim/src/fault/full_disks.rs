@@ -124,7 +124,7 @@ impl World {
     pub(crate) fn check_exit_for_space(&mut self, h: usize, code: i32) {
         let host = &self.hosts[h];
         let is_serving = host.running.as_ref().is_some_and(|running| running.server.is_some());
-        let has_other_fault = host.disk_full || host.is_damaged;
+        let has_other_fault = host.disk_full || host.is_damaged || host.conf.has_failed();
         if code == 1 && is_serving && host.volumes.has_refused() && !has_other_fault {
             self.check.fail("FullDisk", format!("server {} exits because its disk is full", h + 1));
         }

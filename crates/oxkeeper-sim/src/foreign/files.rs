@@ -9,9 +9,11 @@ use crate::random::Random;
 use bytes::Bytes;
 use oxkeeper_proto::txn::DIGEST_VERSION;
 use oxkeeper_server::shared::options::FileOptions;
+use oxkeeper_storage::disk::read_all;
 use oxkeeper_storage::fault_disk::FaultDisk;
 use oxkeeper_storage::log::LogWriter;
 use oxkeeper_storage::names::list_snapshots;
+use oxkeeper_storage::recovery::identity::{HISTORY_FILE, PAIRING_FILE};
 use oxkeeper_storage::snapshot::{SnapshotDigest, SnapshotOptions, SnapshotWriter, Trailers, load};
 use oxkeeper_storage::{Dirs, Disk, Persister, RecoverOptions, StorageResult, recover};
 use oxkeeper_tree::Tree;
@@ -21,6 +23,17 @@ use std::sync::Arc;
 
 /// The most transactions applied while a snapshot is written.
 const FUZZY_MAX: u64 = 12;
+
+/// ZooKeeper ignores Oxkeeper's hidden files, so a member that is upgraded for the second time finds its old record.
+pub(super) fn keep_history_record(from: &FaultDisk, to: &FaultDisk, dirs: &Dirs) {
+    for (dir, name) in [(&dirs.snapshots, HISTORY_FILE), (&dirs.logs, PAIRING_FILE)] {
+        let path = dir.join(name);
+        if let Ok(content) = read_all(from, &path) {
+            let written = to.create(&path).and_then(|file| file.write_durable_at(0, &content));
+            written.and_then(|()| to.sync_dir(dir)).expect("a new disk has no faults");
+        }
+    }
+}
 
 impl History {
     /// Writes the history to an empty disk. Everything through `committed` is known to be committed.

@@ -5,6 +5,7 @@
 
 mod faulty_peers;
 
+use super::files::keep_history_record;
 use super::plan::{self, Others};
 use super::wire::{self, Ballots, Link, Received};
 use super::{History, Input, Output, Peer, PeerEvent, Release, Settings};
@@ -227,8 +228,11 @@ impl World {
             }
             None => {
                 let foreign_host = self.foreign_peers.hosts.remove(&h).expect("it is foreign");
+                let previous = host.disk.clone();
                 host.replace_disk(FaultDisk::new());
-                foreign_host.history.write(&host.disk, &files, self.check.model.last, self.options.seed ^ self.now)
+                let seed = self.options.seed ^ self.now;
+                let written = foreign_host.history.write(&host.disk, &files, self.check.model.last, seed);
+                written.map(|()| keep_history_record(&previous, &host.disk, &host.dirs))
             }
         };
         if let Err(error) = done

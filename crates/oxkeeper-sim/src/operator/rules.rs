@@ -3,8 +3,10 @@
 use crate::world::World;
 use oxkeeper_replica::output::Mode;
 use oxkeeper_server::shared::server_state::ServerState;
+use oxkeeper_storage::names::is_tmp_name;
 use oxkeeper_types::Zxid;
 use std::collections::BTreeSet;
+use std::path::Path;
 use std::sync::Arc;
 
 const PREFIX: &[u8] = b"/operator-";
@@ -20,10 +22,11 @@ impl World {
         (self.has_role(h) && server.is_serving()).then(|| server.clone())
     }
 
-    /// The operator's paths in any file of any server.
+    /// The operator's paths in any file of any server. Temporary files do not count, because every start removes them.
     fn paths_on_disk(&self) -> BTreeSet<String> {
         let mut paths = BTreeSet::new();
-        for bytes in self.hosts.iter().flat_map(|host| host.disk.files().into_values()) {
+        let is_temporary = |path: &Path| path.file_name().is_some_and(|name| is_tmp_name(&name.to_string_lossy()));
+        for (_, bytes) in self.hosts.iter().flat_map(|host| host.disk.files()).filter(|(path, _)| !is_temporary(path)) {
             for start in memchr::memmem::find_iter(&bytes, PREFIX) {
                 let digits = bytes[start + PREFIX.len()..].iter().take_while(|byte| byte.is_ascii_digit()).count();
                 paths.extend(
