@@ -16,7 +16,7 @@ from collections.abc import Callable
 from typing import NamedTuple
 
 from launcher import HOST, QUICK_JVM, ROOT, Server, command, ensemble
-from tools import build
+from tools import binary
 from warmup import until_steady
 
 # The target for the clients of the survivors after a kill.
@@ -109,7 +109,7 @@ def main() -> None:
     args = parser.parse_args()
     if args.rounds < 1:
         parser.error("--rounds must be at least 1")
-    ours = measure(os.environ.get("OXKEEPER_BIN") or build(), args.rounds)
+    ours = measure(binary(), args.rounds)
     reference = measure(args.reference, args.rounds)
     print("| Longest write gap: median (maximum) | Oxkeeper | ZooKeeper | Sessions disconnected | Failed writes |")
     print("|---" * 5 + "|")

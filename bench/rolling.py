@@ -8,7 +8,6 @@ Fails if an acknowledged write is missing on any server or a session expires.
 
 import contextlib
 import itertools
-import os
 import signal
 import subprocess
 import sys
@@ -18,7 +17,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from launcher import ROOT, Server, command, ensemble
-from tools import TARGET, build
+from tools import TARGET, binary
 
 SESSIONS = 12
 RATE_PER_LIBRARY = 500
@@ -120,7 +119,7 @@ def main() -> None:
     if any(argument.startswith("-") for argument in sys.argv[1:]):
         sys.exit(__doc__)
     libraries = writers()
-    subjects = sys.argv[1:] or ["3.9.5", os.environ.get("OXKEEPER_BIN") or build()]
+    subjects = sys.argv[1:] or ["3.9.5", binary()]
     rows = [(subject, *row) for subject in subjects for row in measure(subject, libraries).items()]
     columns = ["Server", "Client", *rows[0][2]]
     print("| " + " | ".join(columns) + " |\n" + "|---" * len(columns) + "|")

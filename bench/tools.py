@@ -1,13 +1,16 @@
-"""Builds the binary and the load generators, and runs a load generator against servers."""
+"""Builds the binary and the load generators, runs a load generator against servers, and observes them."""
 
+import hashlib
 import os
 import re
+import resource
 import subprocess
 import sys
+import time
 from collections.abc import Sequence
 from pathlib import Path
 
-from launcher import ROOT, Server
+from launcher import ROOT, TIMEOUT, Server
 
 TARGET = Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target"))
 TOOLS = Path(os.environ.get("OXKEEPER_BENCH_TOOLS", TARGET / "dist"))
@@ -21,10 +24,29 @@ def build_tools() -> None:
         subprocess.run(["cargo", "build", "--profile", "dist", "--quiet", "-p", "oxkeeper-bench"], cwd=ROOT, check=True)
 
 
+def announce(server: str) -> str:
+    """Prints which build a ZooKeeper version or the path of an Oxkeeper binary is, and returns its argument."""
+    build = f"ZooKeeper {server}"
+    if os.path.isfile(server):
+        path = Path(server).resolve()
+        version = subprocess.check_output([path, "--version"], text=True).strip()
+        build = f"{version}, {path}, SHA-256 {hashlib.sha256(path.read_bytes()).hexdigest()[:12]}"
+    print(f"Measuring {build}", file=sys.stderr)
+    return server
+
+
+def binary() -> str:
+    """The binary to measure: OXKEEPER_BIN, or the packaged build."""
+    given = os.environ.get("OXKEEPER_BIN")
+    if given and not os.path.isfile(given):
+        sys.exit(f"OXKEEPER_BIN is {given}, which is not a file")
+    return announce(given or subprocess.check_output(ROOT / "packaging/build-static", text=True).strip())
+
+
 def build() -> str:
-    """Builds the tools and returns the binary to measure: OXKEEPER_BIN, or the packaged build."""
+    """Builds the tools and returns the binary to measure."""
     build_tools()
-    return os.environ.get("OXKEEPER_BIN") or subprocess.check_output(ROOT / "packaging/build-static", text=True).strip()
+    return binary()
 
 
 def load(servers: Sequence[Server], arguments: str, hosts: str = "", tool: str = "oxkeeper-load") -> Measurements:
@@ -37,3 +59,32 @@ def load(servers: Sequence[Server], arguments: str, hosts: str = "", tool: str =
     if measured.get("errs"):
         sys.exit(f"{measured['errs']:.0f} requests failed: {' '.join(argv)}")
     return measured
+
+
+def raise_descriptor_limit() -> int:
+    limit = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
+    resource.setrlimit(resource.RLIMIT_NOFILE, (limit, limit))
+    return limit
+
+
+def p99(samples: Sequence[float]) -> float:
+    """The maximum, for up to 100 samples."""
+    return sorted(samples)[int(len(samples) * 0.99)]
+
+
+def in_mode(servers: Sequence[Server], mode: str) -> Server:
+    return next(server for server in servers if f"Mode: {mode}" in server.query("srvr"))
+
+
+def is_snapshotting(server: Server) -> bool:
+    """Only Oxkeeper gives an unfinished snapshot a temporary name."""
+    return any((server.data / "version-2").glob(".snapshot*"))
+
+
+def await_snapshots(servers: Sequence[Server], timeout: float = TIMEOUT) -> None:
+    """Waits until no server writes a snapshot, so that the set-up does not disturb a measurement."""
+    deadline = time.monotonic() + timeout
+    while any(map(is_snapshotting, servers)):
+        if time.monotonic() > deadline:
+            raise RuntimeError(f"a snapshot is still unfinished after {timeout:.0f} s")
+        time.sleep(0.05)
