@@ -133,10 +133,10 @@ class Server(Process):
     def query(self, word: str, timeout: float = 60) -> str:
         return query((HOST, self.port), word, timeout)
 
-    def wait(self, word: str = "srvr", expected: str = "Mode:") -> float:
+    def wait(self, word: str = "srvr", expected: str = "Mode:", timeout: float = TIMEOUT) -> float:
         """Returns the seconds until the response to `word` contained `expected`; by default, until the server serves."""
         start = time.monotonic()
-        while self.process.poll() is None and time.monotonic() - start < TIMEOUT:
+        while self.process.poll() is None and time.monotonic() - start < timeout:
             # A starting ZooKeeper may accept a connection and never respond on it.
             with contextlib.suppress(OSError):
                 if expected in self.query(word, timeout=5):
@@ -144,11 +144,11 @@ class Server(Process):
             time.sleep(0.01)
         raise RuntimeError(f"{self.argv[0]} is not ready (exit status {self.process.poll()}):\n{self.log_tail()}")
 
-    def restart(self) -> float:
+    def restart(self, timeout: float = TIMEOUT) -> float:
         """Kills the process and returns the seconds until it serves again."""
         self.stop()
         self.start()
-        return self.wait()
+        return self.wait(timeout=timeout)
 
 
 def start_all(servers: Sequence[Server], argv: Argv = ()) -> None:

@@ -7,13 +7,16 @@ import resource
 import subprocess
 import sys
 import time
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
+from contextlib import closing, contextmanager
+from http.client import HTTPConnection
 from pathlib import Path
 
-from launcher import ROOT, TIMEOUT, Server
+from launcher import HOST, ROOT, TIMEOUT, Server
 
 TARGET = Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target"))
 TOOLS = Path(os.environ.get("OXKEEPER_BENCH_TOOLS", TARGET / "dist"))
+ADMIN_SERVER = "admin.serverPort={admin_port}"
 
 Measurements = dict[str, float]
 
@@ -49,16 +52,52 @@ def build() -> str:
     return binary()
 
 
-def load(servers: Sequence[Server], arguments: str, hosts: str = "", tool: str = "oxkeeper-load") -> Measurements:
-    """Runs a load generator, by default against every server, and returns what it measured."""
+def load_command(servers: Sequence[Server], arguments: str, hosts: str = "", tool: str = "oxkeeper-load") -> list[str]:
     hosts = hosts or ",".join(f"127.0.0.1:{s.secure_port if '--tls' in arguments else s.port}" for s in servers)
     pids = ",".join(str(server.process.pid) for server in servers)
-    argv = [str(TOOLS / tool), "--hosts", hosts, "--pids", pids, *arguments.split()]
-    output = subprocess.check_output(argv, text=True, timeout=600)
+    return [str(TOOLS / tool), "--hosts", hosts, "--pids", pids, *arguments.split()]
+
+
+def load(
+    servers: Sequence[Server], arguments: str, hosts: str = "", tool: str = "oxkeeper-load", timeout: float = 600
+) -> Measurements:
+    """Runs a load generator, by default against every server, and returns what it measured."""
+    argv = load_command(servers, arguments, hosts, tool)
+    output = subprocess.check_output(argv, text=True, timeout=timeout)
     measured = {name: float(value) for name, value in re.findall(r"(\w+)=([-.\d]+)(?=\s|$)", output)}
     if measured.get("errs"):
         sys.exit(f"{measured['errs']:.0f} requests failed: {' '.join(argv)}")
     return measured
+
+
+@contextmanager
+def background_load(servers: Sequence[Server], arguments: str) -> Iterator[subprocess.Popen[bytes]]:
+    """Runs the load generator until the block ends."""
+    with subprocess.Popen(load_command(servers, arguments), stdout=subprocess.DEVNULL) as process:
+        try:
+            yield process
+        finally:
+            process.kill()
+
+
+def fill(servers: Sequence[Server], count: int) -> Measurements:
+    """Creates znodes of 100 bytes, 1,000 to a parent."""
+    return load(servers, f"--op fill:{count} --pipeline 64 --size 100", timeout=600 + count / 10_000)
+
+
+def take_snapshot(server: Server) -> None:
+    """Returns once the snapshot is written. The server needs the settings of ADMIN_SERVER."""
+    with closing(HTTPConnection(HOST, server.admin_port, timeout=1800)) as http:
+        http.request("GET", "/commands/snapshot?streaming=false", headers={"Authorization": "ip"})
+        response = http.getresponse()
+        if response.status != 200:
+            raise RuntimeError(f"the snapshot command failed with status {response.status}: {response.read()!r}")
+
+
+def peak_mib(pid: int) -> float:
+    """0 once the process has ended. Unlike `ru_maxrss`, this excludes the interpreter that started it."""
+    found = re.search(r"VmHWM:\s*(\d+)", Path(f"/proc/{pid}/status").read_text())
+    return int(found[1]) / 1024 if found else 0
 
 
 def raise_descriptor_limit() -> int:
