@@ -1,5 +1,6 @@
 """Builds the binary and the load generators, runs a load generator against servers, and observes them."""
 
+import filecmp
 import hashlib
 import os
 import re
@@ -16,6 +17,7 @@ from launcher import HOST, ROOT, TIMEOUT, Server
 
 TARGET = Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target"))
 TOOLS = Path(os.environ.get("OXKEEPER_BENCH_TOOLS", TARGET / "dist"))
+PGO_BUILDS = ROOT / TARGET / "pgo"
 ADMIN_SERVER = "admin.serverPort={admin_port}"
 
 Measurements = dict[str, float]
@@ -27,13 +29,21 @@ def build_tools() -> None:
         subprocess.run(["cargo", "build", "--profile", "dist", "--quiet", "-p", "oxkeeper-bench"], cwd=ROOT, check=True)
 
 
+def kind_of(path: Path) -> str:
+    """A binary does not record how it was optimised, so this compares it with those that packaging/build-pgo keeps."""
+    for kept in PGO_BUILDS.glob("*/oxkeeper"):
+        if filecmp.cmp(path, kept, shallow=False):
+            return f"{kept.parent.name}, profile-guided"
+    return "not this checkout's profile-guided build"
+
+
 def announce(server: str) -> str:
     """Prints which build a ZooKeeper version or the path of an Oxkeeper binary is, and returns its argument."""
     build = f"ZooKeeper {server}"
     if os.path.isfile(server):
         path = Path(server).resolve()
         version = subprocess.check_output([path, "--version"], text=True).strip()
-        build = f"{version}, {path}, SHA-256 {hashlib.sha256(path.read_bytes()).hexdigest()[:12]}"
+        build = f"{version} ({kind_of(path)}), {path}, SHA-256 {hashlib.sha256(path.read_bytes()).hexdigest()[:12]}"
     print(f"Measuring {build}", file=sys.stderr)
     return server
 
@@ -43,7 +53,7 @@ def binary() -> str:
     given = os.environ.get("OXKEEPER_BIN")
     if given and not os.path.isfile(given):
         sys.exit(f"OXKEEPER_BIN is {given}, which is not a file")
-    return announce(given or subprocess.check_output(ROOT / "packaging/build-static", text=True).strip())
+    return announce(given or subprocess.check_output(ROOT / "packaging/build-pgo", text=True).strip())
 
 
 def build() -> str:

@@ -4,20 +4,23 @@
 #   docker build -f packaging/Dockerfile -t oxkeeper:compat --target compat .   Debian with Kerberos; replaces ZooKeeper's images
 #
 # The base images can be replaced: --build-arg RUST_IMAGE=..., --build-arg DEBIAN_IMAGE=...
+# --build-arg OXKEEPER_PGO=no skips profile-guided optimisation, which runs servers during the build.
 ARG RUST_IMAGE=docker.io/library/rust:1-bookworm
 ARG DEBIAN_IMAGE=docker.io/library/debian:bookworm-slim
 
 FROM ${RUST_IMAGE} AS build
 WORKDIR /source
 COPY . .
-RUN packaging/build-static && packaging/image-tree target/dist/oxkeeper /image && \
+ARG OXKEEPER_PGO=yes
+RUN binary=$(packaging/build-pgo) && packaging/image-tree "$binary" /image && \
     packaging/licenses --static /image/usr/share/doc/oxkeeper && cp LICENSE /image/usr/share/doc/oxkeeper
 
 # A static binary cannot load the Kerberos library. DEBIAN_IMAGE must not have an older glibc than RUST_IMAGE.
 FROM ${RUST_IMAGE} AS build-dynamic
 WORKDIR /source
 COPY . .
-RUN cargo build --locked --profile dist -p oxkeeper && packaging/image-tree target/dist/oxkeeper /image && \
+ARG OXKEEPER_PGO=yes
+RUN binary=$(packaging/build-pgo --kerberos) && packaging/image-tree "$binary" /image && \
     packaging/licenses /image/usr/share/doc/oxkeeper && cp LICENSE /image/usr/share/doc/oxkeeper
 
 FROM ${DEBIAN_IMAGE} AS compat
