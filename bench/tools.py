@@ -1,16 +1,24 @@
-"""Builds the binary and the load generators, and runs a load generator against servers."""
+"""Builds the binary and the load generators, runs a load generator against servers, and observes them."""
 
+import filecmp
+import hashlib
 import os
 import re
+import resource
 import subprocess
 import sys
-from collections.abc import Sequence
+import time
+from collections.abc import Iterator, Sequence
+from contextlib import closing, contextmanager
+from http.client import HTTPConnection
 from pathlib import Path
 
-from launcher import ROOT, Server
+from launcher import HOST, ROOT, TIMEOUT, Server
 
 TARGET = Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target"))
 TOOLS = Path(os.environ.get("OXKEEPER_BENCH_TOOLS", TARGET / "dist"))
+PGO_BUILDS = ROOT / TARGET / "pgo"
+ADMIN_SERVER = "admin.serverPort={admin_port}"
 
 Measurements = dict[str, float]
 
@@ -21,19 +29,111 @@ def build_tools() -> None:
         subprocess.run(["cargo", "build", "--profile", "dist", "--quiet", "-p", "oxkeeper-bench"], cwd=ROOT, check=True)
 
 
+def kind_of(path: Path) -> str:
+    """A binary does not record how it was optimised, so this compares it with those that packaging/build-pgo keeps."""
+    for kept in PGO_BUILDS.glob("*/oxkeeper"):
+        if filecmp.cmp(path, kept, shallow=False):
+            return f"{kept.parent.name}, profile-guided"
+    return "not this checkout's profile-guided build"
+
+
+def announce(server: str) -> str:
+    """Prints which build a ZooKeeper version or the path of an Oxkeeper binary is, and returns its argument."""
+    build = f"ZooKeeper {server}"
+    if os.path.isfile(server):
+        path = Path(server).resolve()
+        version = subprocess.check_output([path, "--version"], text=True).strip()
+        build = f"{version} ({kind_of(path)}), {path}, SHA-256 {hashlib.sha256(path.read_bytes()).hexdigest()[:12]}"
+    print(f"Measuring {build}", file=sys.stderr)
+    return server
+
+
+def binary() -> str:
+    """The binary to measure: OXKEEPER_BIN, or the packaged build."""
+    given = os.environ.get("OXKEEPER_BIN")
+    if given and not os.path.isfile(given):
+        sys.exit(f"OXKEEPER_BIN is {given}, which is not a file")
+    return announce(given or subprocess.check_output(ROOT / "packaging/build-pgo", text=True).strip())
+
+
 def build() -> str:
-    """Builds the tools and returns the binary to measure: OXKEEPER_BIN, or the packaged build."""
+    """Builds the tools and returns the binary to measure."""
     build_tools()
-    return os.environ.get("OXKEEPER_BIN") or subprocess.check_output(ROOT / "packaging/build-static", text=True).strip()
+    return binary()
 
 
-def load(servers: Sequence[Server], arguments: str, hosts: str = "", tool: str = "oxkeeper-load") -> Measurements:
-    """Runs a load generator, by default against every server, and returns what it measured."""
+def load_command(servers: Sequence[Server], arguments: str, hosts: str = "", tool: str = "oxkeeper-load") -> list[str]:
     hosts = hosts or ",".join(f"127.0.0.1:{s.secure_port if '--tls' in arguments else s.port}" for s in servers)
     pids = ",".join(str(server.process.pid) for server in servers)
-    argv = [str(TOOLS / tool), "--hosts", hosts, "--pids", pids, *arguments.split()]
-    output = subprocess.check_output(argv, text=True, timeout=600)
+    return [str(TOOLS / tool), "--hosts", hosts, "--pids", pids, *arguments.split()]
+
+
+def load(
+    servers: Sequence[Server], arguments: str, hosts: str = "", tool: str = "oxkeeper-load", timeout: float = 600
+) -> Measurements:
+    """Runs a load generator, by default against every server, and returns what it measured."""
+    argv = load_command(servers, arguments, hosts, tool)
+    output = subprocess.check_output(argv, text=True, timeout=timeout)
     measured = {name: float(value) for name, value in re.findall(r"(\w+)=([-.\d]+)(?=\s|$)", output)}
     if measured.get("errs"):
         sys.exit(f"{measured['errs']:.0f} requests failed: {' '.join(argv)}")
     return measured
+
+
+@contextmanager
+def background_load(servers: Sequence[Server], arguments: str) -> Iterator[subprocess.Popen[bytes]]:
+    """Runs the load generator until the block ends."""
+    with subprocess.Popen(load_command(servers, arguments), stdout=subprocess.DEVNULL) as process:
+        try:
+            yield process
+        finally:
+            process.kill()
+
+
+def fill(servers: Sequence[Server], count: int) -> Measurements:
+    """Creates znodes of 100 bytes, 1,000 to a parent."""
+    return load(servers, f"--op fill:{count} --pipeline 64 --size 100", timeout=600 + count / 10_000)
+
+
+def take_snapshot(server: Server) -> None:
+    """Returns once the snapshot is written. The server needs the settings of ADMIN_SERVER."""
+    with closing(HTTPConnection(HOST, server.admin_port, timeout=1800)) as http:
+        http.request("GET", "/commands/snapshot?streaming=false", headers={"Authorization": "ip"})
+        response = http.getresponse()
+        if response.status != 200:
+            raise RuntimeError(f"the snapshot command failed with status {response.status}: {response.read()!r}")
+
+
+def peak_mib(pid: int) -> float:
+    """0 once the process has ended. Unlike `ru_maxrss`, this excludes the interpreter that started it."""
+    found = re.search(r"VmHWM:\s*(\d+)", Path(f"/proc/{pid}/status").read_text())
+    return int(found[1]) / 1024 if found else 0
+
+
+def raise_descriptor_limit() -> int:
+    limit = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
+    resource.setrlimit(resource.RLIMIT_NOFILE, (limit, limit))
+    return limit
+
+
+def p99(samples: Sequence[float]) -> float:
+    """The maximum, for up to 100 samples."""
+    return sorted(samples)[int(len(samples) * 0.99)]
+
+
+def in_mode(servers: Sequence[Server], mode: str) -> Server:
+    return next(server for server in servers if f"Mode: {mode}" in server.query("srvr"))
+
+
+def is_snapshotting(server: Server) -> bool:
+    """Only Oxkeeper gives an unfinished snapshot a temporary name."""
+    return any((server.data / "version-2").glob(".snapshot*"))
+
+
+def await_snapshots(servers: Sequence[Server], timeout: float = TIMEOUT) -> None:
+    """Waits until no server writes a snapshot, so that the set-up does not disturb a measurement."""
+    deadline = time.monotonic() + timeout
+    while any(map(is_snapshotting, servers)):
+        if time.monotonic() > deadline:
+            raise RuntimeError(f"a snapshot is still unfinished after {timeout:.0f} s")
+        time.sleep(0.05)
