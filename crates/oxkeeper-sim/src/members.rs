@@ -3,6 +3,7 @@
 //! Changes can overlap other faults. After the faults, each membership is checked: all servers have it, removed servers are gone, as many
 //! of the oldest voters as the quorum can spare are down, and the rest must elect and serve.
 
+use crate::host::Host;
 use crate::random::Random;
 use crate::swarm::RunOptions;
 use crate::trace::Actor;
@@ -120,11 +121,7 @@ impl World {
 
     fn list_is_in_force(&self) -> bool {
         let leads = |h: usize| self.hosts[h].running.as_ref().is_some_and(|running| running.mode == Mode::Leader);
-        // A voter that has never synchronised may be unable to vote, so an operator would not yet remove another.
-        let is_synced = |h: &usize| has_data(&self.hosts[*h].disk, &self.hosts[*h].dirs).unwrap_or(false);
-        self.changes.turns.is_empty()
-            && self.changes.voters().iter().all(is_synced)
-            && self.check.last_leader().is_some_and(leads)
+        self.changes.turns.is_empty() && self.check.last_leader().is_some_and(leads)
     }
 
     /// A joining server starts first. The others, including a leaving one, follow in random order.
@@ -183,6 +180,14 @@ impl World {
                 }
             }
             let voters = self.changes.voters().to_vec();
+            // A voter that has never synchronised may be unable to vote, so the quorum cannot spare another yet.
+            let is_empty = |host: &Host| !has_data(&host.disk, &host.dirs).unwrap_or(true);
+            let limit = self.now + self.options.recovery_ms_max() * 1000;
+            while self.now < limit && voters.iter().any(|h| is_empty(&self.hosts[*h])) {
+                if !self.run_until(self.now + AGAIN_US) {
+                    return false;
+                }
+            }
             let dying = (voters.len() - 1) / 2;
             for h in voters.into_iter().take(dying) {
                 self.crash(h, Crash::Killed);

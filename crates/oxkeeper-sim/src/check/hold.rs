@@ -98,6 +98,8 @@ impl Checks {
     pub fn on_serve(&mut self, h: usize, mode: Mode) {
         self.holds[h].is_read_only = mode == Mode::ReadOnly;
         match mode {
+            // A hold that closes its connections drops their activity, as ZooKeeper does when it loses its leader.
+            Mode::Looking if self.holds[h].connections.is_empty() => self.session_views[h].unreported.clear(),
             Mode::Looking => {}
             Mode::ReadOnly if self.is_holding(h) => self
                 .fail("HoldBounded", format!("server {} becomes read-only with the connections that it held", h + 1)),

@@ -88,7 +88,7 @@ pub(super) struct SessionView {
     /// Sessions established in the current role, or kept into it. Late activity from earlier connections does not count.
     served: BTreeSet<SessionId>,
     /// On a learner: each session's first activity that it has not reported to the leader.
-    unreported: BTreeMap<SessionId, Millis>,
+    pub(super) unreported: BTreeMap<SessionId, Millis>,
     pub(super) local: super::local::LocalConnections,
 }
 

@@ -221,6 +221,9 @@ impl World {
     pub(super) fn set_clock_rate(&mut self, h: usize, rate_ppm: i64) {
         self.hosts[h].clock.set_rate(self.now, rate_ppm);
         self.check.clocks[h].set_rate(self.now, rate_ppm);
+        // Their timers were computed at the old rate.
+        crate::machine::with(|kernel| kernel.unpark_all(h));
+        self.process_orders();
     }
 
     fn clocks_leap(&mut self, h: usize, ms: i64) {

@@ -326,6 +326,12 @@ impl Kernel {
         None
     }
 
+    /// Wakes a machine's threads spuriously.
+    pub(crate) fn unpark_all(&mut self, machine: usize) {
+        let threads = self.tasks.iter().filter(|(_, task)| task.machine == machine).map(|(id, _)| *id);
+        Vec::from_iter(threads).into_iter().for_each(|thread| self.unpark(thread));
+    }
+
     pub fn unpark(&mut self, thread: u64) {
         let Some(task) = self.tasks.get_mut(&thread) else { return };
         if !task.parked {
