@@ -57,6 +57,8 @@ impl PeerShared {
 pub(super) struct Auditor {
     /// The statuses received since the audit began.
     reports: Option<BTreeMap<ServerId, MemberStatus>>,
+    /// A voter that has not reported by then counts as absent. A dead host's connection can look open for many minutes.
+    reports_due: Option<Instant>,
     /// No exchange begins before this.
     due: Option<Instant>,
     pause: Duration,
@@ -93,6 +95,7 @@ impl Auditor {
         let is_due = self.due.is_none_or(|due| due <= now);
         if is_due && (shared.suspicion.is_pending.swap(false, SeqCst) || member.is_withheld.load(SeqCst)) {
             self.reports.get_or_insert_default();
+            self.reports_due.get_or_insert(now + PAUSE_MAX);
         }
         self.conclude(shared, connected, now);
         if self.reports.is_some() {
@@ -122,8 +125,9 @@ impl Auditor {
                     self.pause > WITHHOLD_PAUSE_MAX && !status.is_serving && decision::agrees(&own, status).is_none()
                 };
                 let is_useless = |status: &MemberStatus| status.is_degraded || status.is_empty || is_stuck(status);
+                let is_responsive = reports.contains_key(id) || self.reports_due > Some(now);
                 state.is_voter(**id)
-                    && (connected.contains(id) || leader == Some(**id))
+                    && ((connected.contains(id) && (is_responsive || status.is_none())) || leader == Some(**id))
                     && !status.as_ref().is_some_and(is_useless)
             });
             let (reporting, silent): (Vec<_>, Vec<_>) =
@@ -176,6 +180,6 @@ impl Auditor {
             member.divergences.fetch_add(shared.repair(repair, &why, KEEPS_A_COPY).into(), Relaxed);
         }
         member.is_withheld.store(self.is_beyond_repair, SeqCst);
-        (self.reports, self.due) = (None, Some(now + PAUSE_MAX));
+        (self.reports, self.reports_due, self.due) = (None, None, Some(now + PAUSE_MAX));
     }
 }
