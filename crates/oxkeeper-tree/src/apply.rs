@@ -63,6 +63,7 @@ impl Tree {
         hints: &[ContentCrc],
         changes: Option<&mut Vec<Change>>,
     ) -> Applied {
+        self.garbage.pop();
         let mut context = Context { header: &entry.header, hints: hints.iter(), changes };
         let mut applied = self.apply_txn(&entry.txn, &mut context);
         // Only now: a zxid stands for the whole of a multi.

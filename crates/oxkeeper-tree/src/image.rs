@@ -27,18 +27,20 @@ pub enum ImageProgress {
 const TABLE: usize = 256;
 
 /// What a slot held when the image was frozen.
-enum Saved {
+pub(crate) enum Saved {
     /// Nothing: the node there now is younger than the image.
     Absent,
     Node(Box<PreImage>),
 }
 
-struct PreImage {
+pub(crate) struct PreImage {
     parent: NodeId,
     content: Content,
     stat: StatPersisted,
     acl: AclIndex,
 }
+
+pub(crate) type SavedTable = Box<[Option<Saved>]>;
 
 pub(crate) struct Image {
     id: ImageId,
@@ -49,7 +51,7 @@ pub(crate) struct Image {
     /// Slots from here on were first used after the image was frozen.
     slots: u32,
     nodes: usize,
-    saved: Vec<Option<Box<[Option<Saved>]>>>,
+    saved: Vec<Option<SavedTable>>,
     saved_nodes: usize,
 }
 
@@ -121,11 +123,10 @@ impl Tree {
         id
     }
 
-    /// Drops an image and its pre-images.
+    /// Drops an image. Later transactions free its pre-images.
     pub fn thaw(&mut self, id: ImageId) {
-        let before = self.images.len();
-        self.images.retain(|image| image.id != id);
-        assert_eq!(self.images.len() + 1, before, "{id:?} is not frozen");
+        let at = self.images.iter().position(|image| image.id == id).unwrap_or_else(|| panic!("{id:?} is not frozen"));
+        self.garbage.extend(self.images.remove(at).saved.into_iter().flatten());
     }
 
     /// Whether the image is frozen here: it is not any more where the tree was replaced by another.
@@ -137,10 +138,18 @@ impl Tree {
     pub fn succeed(&mut self, predecessor: &Tree) {
         assert!(self.images.is_empty(), "images of a tree that nobody serves");
         self.images_made = predecessor.images_made;
+        self.generation = predecessor.generation + 1;
     }
 
     fn image(&self, id: ImageId) -> &Image {
         self.images.iter().find(|image| image.id == id).unwrap_or_else(|| panic!("{id:?} is not frozen"))
+    }
+
+    /// About the size of an uncompressed snapshot.
+    pub fn image_bytes(&self) -> u64 {
+        /// Two lengths, the ACL's number and the stat.
+        const NODE_OVERHEAD_BYTES: u64 = 76;
+        self.data_size as u64 + NODE_OVERHEAD_BYTES * self.nodes.len() as u64
     }
 
     /// The last transaction that the image holds.

@@ -33,6 +33,7 @@ mod replay;
 mod sessions;
 mod slab;
 mod tree;
+mod view;
 
 pub use change::{Applied, Change, ChangeKind};
 pub use digest::{ContentCrc, DigestCheck, content_crc, is_digested, node_digest, node_digest_of};
@@ -43,6 +44,7 @@ pub use read::{Children, Node};
 pub use replay::ReplayOutcome;
 pub use sessions::Sessions;
 pub use tree::{Tree, TreeOptions};
+pub use view::{ListCursor, View, ViewId, ViewNode};
 
 #[cfg(test)]
 mod tests;

@@ -2,9 +2,10 @@
 //!
 //! Owns the layout. Must not know how nodes are found or changed.
 
-use crate::content::Content;
+use crate::content::{Content, Modified};
 use crate::slab::Slab;
 use oxkeeper_types::{StatPersisted, Zxid};
+use std::num::NonZeroU32;
 
 /// The id of a node in the slab: its identity as long as it lives, then free for another.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -21,6 +22,7 @@ impl NodeId {
 pub(crate) struct AclIndex(pub(crate) u32);
 
 /// A node. `parent` and the name never change while it lives, which images rely on.
+#[derive(Clone)]
 pub(crate) struct Record {
     pub(crate) czxid: Zxid,
     pub(crate) ctime: i64,
@@ -43,6 +45,7 @@ pub(crate) const NO_EXTENSION: u32 = u32::MAX;
 const _: () = assert!(Slab::<Record>::SLOT_BYTES == 64, "every byte here is a megabyte per million znodes");
 
 /// What a node has that ever had children, an owner or a changed ACL.
+#[derive(Clone)]
 pub(crate) struct Extension {
     pub(crate) pzxid: Zxid,
     /// Raw `ephemeralOwner`.
@@ -55,6 +58,31 @@ pub(crate) struct Extension {
     /// Neighbours among the nodes of the same owner: session, container or TTL.
     pub(crate) owner_next: NodeId,
     pub(crate) owner_prev: NodeId,
+    /// This node and its descendants. Never zero, which gives the slab a niche for its tag.
+    pub(crate) subtree_nodes: NonZeroU32,
+    /// The data of its descendants.
+    pub(crate) bytes_below: u64,
+}
+
+impl Record {
+    pub(crate) fn stat_persisted(&self, extension: Option<&Extension>) -> StatPersisted {
+        let (pzxid, owner, cversion, aversion) = match extension {
+            Some(e) => (e.pzxid, e.owner, e.cversion, e.aversion),
+            None => (self.czxid, 0, 0, 0),
+        };
+        let modified = self.content.modified().unwrap_or(Modified { zxid: self.czxid, time: self.ctime });
+        StatPersisted {
+            czxid: self.czxid,
+            mzxid: modified.zxid,
+            ctime: self.ctime,
+            mtime: modified.time,
+            version: self.version,
+            cversion,
+            aversion,
+            ephemeral_owner: owner,
+            pzxid,
+        }
+    }
 }
 
 impl Extension {
@@ -69,6 +97,8 @@ impl Extension {
             num_children: 0,
             owner_next: NodeId::NONE,
             owner_prev: NodeId::NONE,
+            subtree_nodes: NonZeroU32::MIN,
+            bytes_below: 0,
         }
     }
 

@@ -246,18 +246,10 @@ impl Tree {
     fn count_usage(&mut self, target: &str) {
         let stats_path = stats_path(target);
         let Some(stats) = self.lookup(&stats_path) else { return };
-        let (mut count, mut bytes) = (0, 0);
-        if let Some(top) = self.lookup(target) {
-            let mut add = |id| {
-                count += 1;
-                bytes += self.record(id).content.data_len() as i64;
-            };
-            add(top);
-            self.visit_below(top, add);
-        }
+        let (count, bytes) = self.node(target).map_or((0, 0), |top| (top.subtree_nodes(), top.subtree_bytes()));
         let mut usage = StatsTrack::default();
-        usage.set_count(count);
-        usage.set_bytes(bytes);
+        usage.set_count(count as i64);
+        usage.set_bytes(bytes as i64);
         self.write_usage(stats, &stats_path, &usage);
     }
 

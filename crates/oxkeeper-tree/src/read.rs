@@ -1,7 +1,7 @@
 //! What can be asked of the tree. Nothing here changes it, and nothing allocates but where a path is put together.
 
 use crate::digest::ContentCrc;
-use crate::node::NodeId;
+use crate::node::{Extension, NodeId, Record};
 use crate::sessions::Sessions;
 use crate::tree::{Tree, TreeOptions};
 use oxkeeper_types::{AclList, Owner, Stat, StatPersisted, Zxid};
@@ -32,6 +32,14 @@ impl<'a> Node<'a> {
     }
     pub fn num_children(&self) -> usize {
         self.tree.num_children(self.id) as usize
+    }
+    /// The number of nodes in the subtree, including this one. Takes constant time.
+    pub fn subtree_nodes(&self) -> usize {
+        self.tree.extension(self.id).map_or(1, |e| e.subtree_nodes.get() as usize)
+    }
+    /// The size of their data. Takes constant time.
+    pub fn subtree_bytes(&self) -> u64 {
+        self.data().map_or(0, <[u8]>::len) as u64 + self.tree.extension(self.id).map_or(0, |e| e.bytes_below)
     }
     /// The names of the children, in order of creation (of loading, after a restart).
     pub fn children(&self) -> Children<'a> {
@@ -128,15 +136,7 @@ impl Tree {
     }
     /// How many nodes lie below `path` (reference `getAllChildrenNumber`); 0 for a node that does not exist.
     pub fn descendants(&self, path: &str) -> usize {
-        match self.lookup(path) {
-            None => 0,
-            Some(NodeId::ROOT) => self.nodes.len() - 1,
-            Some(id) => {
-                let mut count = 0;
-                self.visit_below(id, |_| count += 1);
-                count
-            }
-        }
+        self.node(path).map_or(0, |node| node.subtree_nodes() - 1)
     }
     pub fn sessions(&self) -> &Sessions {
         &self.sessions
@@ -208,8 +208,12 @@ impl Tree {
 
     /// The stat that clients see. Its cversion counts creates and deletes: each child that is gone was created too.
     pub(crate) fn stat(&self, id: NodeId) -> Stat {
-        let stat = self.stat_persisted(id);
-        let num_children = self.num_children(id) as i32;
+        self.stat_of(self.record(id), self.extension(id))
+    }
+
+    pub(crate) fn stat_of(&self, record: &Record, extension: Option<&Extension>) -> Stat {
+        let stat = record.stat_persisted(extension);
+        let num_children = extension.map_or(0, |e| e.num_children) as i32;
         Stat {
             czxid: stat.czxid,
             mzxid: stat.mzxid,
@@ -222,7 +226,7 @@ impl Tree {
                 Owner::Session(session) => session.0,
                 _ => 0,
             },
-            data_length: self.record(id).content.data_len() as i32,
+            data_length: record.content.data_len() as i32,
             num_children,
             pzxid: stat.pzxid,
         }

@@ -4,3 +4,4 @@ mod behaviour;
 mod images;
 mod model;
 mod random;
+mod views;

@@ -7,14 +7,16 @@ use crate::acl_cache::{AclCache, OPEN};
 use crate::content::{Content, Modified};
 use crate::digest::{self, ContentCrc, DigestState};
 use crate::ephemeral::Owned;
-use crate::image::Image;
+use crate::image::{Image, SavedTable};
 use crate::index::Index;
 use crate::node::{AclIndex, Extension, NO_EXTENSION, NodeId, Record};
 use crate::quota::Quotas;
 use crate::sessions::Sessions;
 use crate::slab::Slab;
+use crate::view::{Undo, ViewId};
 use oxkeeper_types::node::OwnerRules;
 use oxkeeper_types::{Acl, Id, Owner, Perms, SessionId, StatPersisted, Zxid, path};
+use std::num::NonZeroU32;
 
 /// What a tree must be told about the server it serves.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -45,6 +47,11 @@ pub struct Tree {
     pub(crate) digest: DigestState,
     pub(crate) images: Vec<Image>,
     pub(crate) images_made: u64,
+    /// The pre-images of thawed images. Each transaction frees one table, because freeing millions at once would stall clients.
+    pub(crate) garbage: Vec<SavedTable>,
+    pub(crate) views: Vec<(ViewId, Undo)>,
+    /// The number of the current [`ViewId`].
+    pub(crate) generation: u64,
     pub(crate) last_processed: Zxid,
     /// Sum of path lengths, in UTF-16 units as Java counts, and data lengths.
     pub(crate) data_size: i64,
@@ -106,6 +113,9 @@ impl Tree {
             digest: DigestState::new(options.digest_enabled),
             images: Vec::new(),
             images_made: 0,
+            garbage: Vec::new(),
+            views: Vec::new(),
+            generation: 0,
             last_processed: Zxid::ZERO,
             data_size: 0,
             options,
@@ -142,6 +152,7 @@ impl Tree {
         self.nodes.get(id.0)
     }
     pub(crate) fn record_mut(&mut self, id: NodeId) -> &mut Record {
+        self.save_for_views(id);
         self.nodes.get_mut(id.0)
     }
 
@@ -174,23 +185,7 @@ impl Tree {
     }
 
     pub(crate) fn stat_persisted(&self, id: NodeId) -> StatPersisted {
-        let node = self.record(id);
-        let (pzxid, owner, cversion, aversion) = match self.extension(id) {
-            Some(e) => (e.pzxid, e.owner, e.cversion, e.aversion),
-            None => (node.czxid, 0, 0, 0),
-        };
-        let modified = node.content.modified().unwrap_or(Modified { zxid: node.czxid, time: node.ctime });
-        StatPersisted {
-            czxid: node.czxid,
-            mzxid: modified.zxid,
-            ctime: node.ctime,
-            mtime: modified.time,
-            version: node.version,
-            cversion,
-            aversion,
-            ephemeral_owner: owner,
-            pzxid,
-        }
+        self.record(id).stat_persisted(self.extension(id))
     }
 
     pub(crate) fn owner(&self, id: NodeId) -> Owner {
@@ -221,6 +216,7 @@ impl Tree {
 
     /// The extension of a node, made where there is none.
     pub(crate) fn extension_mut(&mut self, id: NodeId) -> &mut Extension {
+        self.save_for_views(id);
         let node = self.nodes.get_mut(id.0);
         if node.extension == NO_EXTENSION {
             node.extension = self.extensions.insert(Extension::absent(node.czxid));
@@ -243,6 +239,7 @@ impl Tree {
     /// Changes a node: what images need of its old state is kept, its digest follows.
     pub(crate) fn change(&mut self, id: NodeId, path: &str, change: impl FnOnce(&mut Tree)) {
         self.save_for_images(id);
+        self.save_for_views(id);
         let covered = self.covers(path);
         if covered {
             let digest = self.node_digest(id, path);
@@ -273,6 +270,22 @@ impl Tree {
         }
         let grown = node.content.data_len() as i64 - before as i64;
         self.data_size += if id == NodeId::ROOT { 2 * grown } else { grown };
+        if grown != 0 {
+            self.grow_ancestors(id, 0, grown);
+        }
+    }
+
+    /// Updates the subtree totals above a node. Neither images nor views read them.
+    fn grow_ancestors(&mut self, id: NodeId, nodes: i32, bytes: i64) {
+        let mut at = self.record(id).parent;
+        while at != NodeId::NONE {
+            let ancestor = self.nodes.get(at.0);
+            let totals = self.extensions.get_mut(ancestor.extension);
+            let count = totals.subtree_nodes.get().wrapping_add_signed(nodes);
+            totals.subtree_nodes = NonZeroU32::new(count).expect("a subtree contains its root");
+            totals.bytes_below = totals.bytes_below.wrapping_add_signed(bytes);
+            at = ancestor.parent;
+        }
     }
 
     pub(crate) fn insert(&mut self, new: NewNode<'_>) -> NodeId {
@@ -294,6 +307,7 @@ impl Tree {
             content_crc: content_crc.0,
         }));
         self.note_born_for_images(id);
+        self.note_created_for_views(id);
         if Extension::is_needed(stat) {
             let extension = self.extension_mut(id);
             extension.pzxid = stat.pzxid;
@@ -304,6 +318,7 @@ impl Tree {
         if new.parent != NodeId::NONE {
             self.index.insert(new.hash, id);
             self.link_child(new.parent, id);
+            self.grow_ancestors(id, 1, new.data.map_or(0, <[u8]>::len) as i64);
         }
         self.link_owner(id, self.owner_of_raw(stat.ephemeral_owner));
         self.data_size += java_length(new.path) + self.record(id).content.data_len() as i64;
@@ -317,6 +332,8 @@ impl Tree {
         assert_ne!(id, NodeId::ROOT, "the root cannot be removed");
         assert_eq!(self.num_children(id), 0, "{path} is removed while it has children");
         self.save_for_images(id);
+        self.note_deleted_for_views(id);
+        self.grow_ancestors(id, -1, -(self.record(id).content.data_len() as i64));
         let digest = self.node_digest(id, path);
         self.digest.subtract(digest);
         self.data_size -= java_length(path) + self.record(id).content.data_len() as i64;

@@ -216,6 +216,9 @@ impl Model {
             }
             let below = format!("{path}/");
             assert_eq!(tree.descendants(&path), self.nodes.keys().filter(|p| p.starts_with(&below)).count());
+            let subtree = self.nodes.iter().filter(|(p, _)| **p == path || p.starts_with(&below));
+            let bytes: usize = subtree.map(|(_, n)| n.data.as_ref().map_or(0, Vec::len)).sum();
+            assert_eq!(node.subtree_bytes(), bytes as u64, "bytes under {path:?}");
             let data = node.data().map(<[u8]>::to_vec);
             let old = seen.insert(path, NodeModel { data, acl: node.acl().to_vec(), stat: node.stat_persisted() });
             assert_eq!(old, None, "a node is visited once");

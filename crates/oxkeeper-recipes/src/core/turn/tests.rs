@@ -82,7 +82,7 @@ fn a_creation_whose_answer_was_lost_is_found_or_made_again_and_a_second_node_goe
 
 #[test]
 fn who_leaves_before_a_creation_was_answered_asks_a_server_that_has_all() {
-    const BARRIER: &str = "delete /lock/_c_me-lock-";
+    const BARRIER: &str = "delete /lock/_c_me-";
     let mut turn = turn();
     next(&mut turn, Input::Begin);
     let mut leave = turn.leave();

@@ -1,0 +1,74 @@
+//! A view keeps showing the state at which it began, whatever happens to the tree.
+
+use super::model::{Model, options};
+use super::random::{history, step};
+use crate::*;
+use oxkeeper_types::{AclList, SessionId, Stat};
+use proptest::prelude::*;
+use std::collections::BTreeSet;
+
+type Seen = (Option<Vec<u8>>, Stat, Option<AclList>, Vec<String>);
+
+fn list(view: View, mut cursor: ListCursor) -> Vec<String> {
+    let path = |node| {
+        let mut path = String::new();
+        view.write_path(node, &mut path);
+        path
+    };
+    std::iter::from_fn(|| view.next(&mut cursor)).map(path).collect()
+}
+
+fn in_view(view: View, path: &str) -> Option<Seen> {
+    let node = view.node(path)?;
+    Some((node.data().map(<[u8]>::to_vec), node.stat(), node.acl().cloned(), list(view, node.children())))
+}
+
+fn in_tree(tree: &Tree, path: &str) -> Option<Seen> {
+    let node = tree.node(path)?;
+    let children = node.children().nodes().map(|child| child.path()).collect();
+    Some((node.data().map(<[u8]>::to_vec), node.stat(), tree.acl_of(&node).cloned(), children))
+}
+
+#[test]
+fn a_view_ends_when_it_is_not_kept_or_the_tree_is_replaced() {
+    let mut tree = Tree::new(options());
+    let dropped = tree.view_id();
+    tree.keep_views(&[]);
+    let kept = tree.view_id();
+    tree.keep_views(&[kept]);
+    assert!(tree.view(dropped).is_none() && tree.view(kept).is_some());
+    let mut replacement = Tree::new(options());
+    replacement.succeed(&tree);
+    assert!([dropped, kept, tree.view_id()].iter().all(|id| replacement.view(*id).is_none()));
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig { failure_persistence: None, cases: 100, ..ProptestConfig::default() })]
+
+    #[test]
+    fn views_hold_the_moment_at_which_they_began(ops in history(true, 80), raw in any::<bool>()) {
+        let (mut tree, mut model) = (Tree::new(options()), Model::new());
+        let (mut paths, mut views) = (BTreeSet::from(["/".to_owned(), "/a/".to_owned()]), Vec::new());
+        let mut used = Vec::new();
+        for (n, (session, op)) in ops.iter().enumerate() {
+            paths.extend(model.nodes.keys().cloned());
+            if n % 10 == 0 {
+                let nodes: Vec<_> = paths.iter().map(|path| (path.clone(), in_tree(&tree, path))).collect();
+                let owner = SessionId(*session);
+                let owned = (tree.ephemerals_cursor(owner), Vec::from_iter(tree.ephemerals_of(owner)));
+                views.push((tree.view_id(), std::collections::BTreeMap::from_iter(nodes), owned));
+                used.push(tree.view_id());
+            }
+            tree.keep_views(&used);
+            step(&mut tree, &mut model, *session, op, n as i64 + 1, raw);
+        }
+        paths.extend(model.nodes.keys().cloned());
+        for (id, nodes, (cursor, owned)) in views {
+            let view = tree.view(id).unwrap();
+            for path in &paths {
+                assert_eq!(in_view(view, path), nodes.get(path).cloned().flatten(), "{path:?}");
+            }
+            assert_eq!(list(view, cursor), owned);
+        }
+    }
+}

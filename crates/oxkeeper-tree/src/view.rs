@@ -1,0 +1,226 @@
+//! Point-in-time views, for reads that are too large for one acquisition of the lock.
+//!
+//! A reader notes [`Tree::view_id`] under the read lock, and the writer passes the IDs in use to [`Tree::keep_views`]
+//! before it changes anything. Until then the tree itself is the view. Afterwards the first change of each node saves its
+//! previous state, so a view costs only what changes while it is in use. Unlike an image, it supports lookups and listings.
+
+use crate::node::{Extension, NodeId, Record};
+use crate::tree::Tree;
+use oxkeeper_types::{AclList, SessionId, Stat};
+use std::collections::BTreeMap;
+
+/// Identifies a state of the tree. Never reused, even by a tree that replaces it.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct ViewId(pub(crate) u64);
+
+/// What has changed since a view began.
+pub(crate) struct Undo {
+    /// By slot. `None`: the slot was free.
+    nodes: BTreeMap<u32, Option<SavedNode>>,
+    /// The nodes of the view that the index no longer has, by the parent's slot.
+    deleted: BTreeMap<u32, BTreeMap<Box<str>, NodeId>>,
+}
+
+static UNCHANGED: Undo = Undo::new();
+
+impl Undo {
+    const fn new() -> Undo {
+        Undo { nodes: BTreeMap::new(), deleted: BTreeMap::new() }
+    }
+}
+
+struct SavedNode {
+    record: Record,
+    extension: Option<Extension>,
+    acl: AclList,
+}
+
+/// The tree as it was at one [`ViewId`].
+#[derive(Clone, Copy)]
+pub struct View<'a> {
+    tree: &'a Tree,
+    undo: &'a Undo,
+}
+
+/// A node in a [`View`].
+#[derive(Clone, Copy)]
+pub struct ViewNode<'a> {
+    tree: &'a Tree,
+    id: NodeId,
+    saved: Option<&'a SavedNode>,
+}
+
+/// A position in a list of children or of ephemeral nodes. It is valid in the view that it came from.
+#[derive(Clone, Copy, Debug)]
+pub struct ListCursor {
+    next: NodeId,
+    left: usize,
+    follows_owner: bool,
+}
+
+impl ListCursor {
+    /// The number of nodes that remain.
+    pub fn remaining(&self) -> usize {
+        self.left
+    }
+}
+
+impl Tree {
+    /// The ID of the current state.
+    pub fn view_id(&self) -> ViewId {
+        ViewId(self.generation)
+    }
+
+    /// Call this before each batch of changes. It preserves the views in `used`, and drops all others.
+    pub fn keep_views(&mut self, used: &[ViewId]) {
+        self.views.retain(|(id, _)| used.contains(id));
+        if used.contains(&self.view_id()) {
+            self.views.push((self.view_id(), Undo::new()));
+        }
+        self.generation += 1;
+    }
+
+    /// The current state.
+    pub fn current_view(&self) -> View<'_> {
+        View { tree: self, undo: &UNCHANGED }
+    }
+
+    /// `None` if the view was not kept, or belongs to a tree that this one has replaced.
+    pub fn view(&self, id: ViewId) -> Option<View<'_>> {
+        if id == self.view_id() {
+            return Some(self.current_view());
+        }
+        self.views.iter().find(|(kept, _)| *kept == id).map(|(_, undo)| View { tree: self, undo })
+    }
+
+    /// A session's ephemeral nodes in order of creation, for the view of the current state.
+    pub fn ephemerals_cursor(&self, session: SessionId) -> ListCursor {
+        let next = self.ephemeral_ids(session).next().unwrap_or(NodeId::NONE);
+        ListCursor { next, left: self.ephemerals_count_of(session), follows_owner: true }
+    }
+
+    /// Call this before a node or its links change.
+    #[inline]
+    pub(crate) fn save_for_views(&mut self, id: NodeId) {
+        if !self.views.is_empty() {
+            self.save_for_views_slow(id);
+        }
+    }
+
+    #[cold]
+    fn save_for_views_slow(&mut self, id: NodeId) {
+        let extension = self.extension(id).cloned();
+        let record = self.nodes.get(id.0);
+        let acl = self.acls.list(record.acl);
+        for (_, undo) in &mut self.views {
+            let save = || SavedNode { record: record.clone(), extension: extension.clone(), acl: acl.clone() };
+            undo.nodes.entry(id.0).or_insert_with(|| Some(save()));
+        }
+    }
+
+    pub(crate) fn note_created_for_views(&mut self, id: NodeId) {
+        for (_, undo) in &mut self.views {
+            undo.nodes.entry(id.0).or_insert(None);
+        }
+    }
+
+    pub(crate) fn note_deleted_for_views(&mut self, id: NodeId) {
+        self.save_for_views(id);
+        for (_, undo) in &mut self.views {
+            if let Some(SavedNode { record, .. }) = &undo.nodes[&id.0] {
+                undo.deleted.entry(record.parent.0).or_default().insert(record.content.name().into(), id);
+            }
+        }
+    }
+}
+
+impl<'a> View<'a> {
+    /// Like [`Tree::node`].
+    pub fn node(self, path: &str) -> Option<ViewNode<'a>> {
+        if self.undo.nodes.is_empty() || path.is_empty() || path == "/" {
+            return self.tree.lookup(path).map(|id| self.existing(id));
+        }
+        let mut names = path.strip_prefix('/')?.split('/');
+        names.try_fold(self.existing(NodeId::ROOT), |parent, name| self.child(parent.id, name))
+    }
+
+    fn child(self, parent: NodeId, name: &str) -> Option<ViewNode<'a>> {
+        let deleted = self.undo.deleted.get(&parent.0).and_then(|names| names.get(name)).copied();
+        let node = self.in_slot(deleted.or_else(|| self.tree.child(parent, name))?)?;
+        // A new node may have taken the slot of an unrelated one.
+        (node.record().parent == parent && node.name() == name).then_some(node)
+    }
+
+    fn in_slot(self, id: NodeId) -> Option<ViewNode<'a>> {
+        match self.undo.nodes.get(&id.0) {
+            Some(None) => None,
+            saved => Some(ViewNode { tree: self.tree, id, saved: saved.and_then(Option::as_ref) }),
+        }
+    }
+
+    fn existing(self, id: NodeId) -> ViewNode<'a> {
+        self.in_slot(id).unwrap_or_else(|| panic!("{id:?} is not in the view"))
+    }
+
+    /// Returns the node at the cursor, and moves the cursor on.
+    #[inline]
+    pub fn next(self, cursor: &mut ListCursor) -> Option<ViewNode<'a>> {
+        cursor.left = cursor.left.checked_sub(1)?;
+        let node = self.existing(cursor.next);
+        cursor.next = match cursor.follows_owner {
+            true => node.extension().expect("owned nodes have an extension").owner_next,
+            false => node.record().next,
+        };
+        Some(node)
+    }
+
+    /// Replaces the content of `path` with the path of a node other than the root.
+    pub fn write_path(self, mut node: ViewNode<'a>, path: &mut String) {
+        let mut names = Vec::new();
+        while node.id != NodeId::ROOT {
+            names.push(node.name());
+            node = self.existing(node.record().parent);
+        }
+        path.clear();
+        path.extend(names.iter().rev().flat_map(|name| ["/", name]));
+    }
+}
+
+impl<'a> ViewNode<'a> {
+    fn record(self) -> &'a Record {
+        self.saved.map_or_else(|| self.tree.record(self.id), |saved| &saved.record)
+    }
+
+    fn extension(self) -> Option<&'a Extension> {
+        self.saved.map_or_else(|| self.tree.extension(self.id), |saved| saved.extension.as_ref())
+    }
+
+    /// Unique within the view.
+    pub fn slot(self) -> u32 {
+        self.id.0
+    }
+
+    pub fn name(self) -> &'a str {
+        self.record().content.name()
+    }
+
+    pub fn data(self) -> Option<&'a [u8]> {
+        self.record().content.data()
+    }
+
+    pub fn stat(self) -> Stat {
+        self.tree.stat_of(self.record(), self.extension())
+    }
+
+    /// Like [`Tree::acl_of`].
+    pub fn acl(self) -> Option<&'a AclList> {
+        let acl = self.saved.map_or_else(|| self.tree.acls.list(self.record().acl), |saved| &saved.acl);
+        Some(acl).filter(|acl| !acl.is_empty())
+    }
+
+    /// In the order of [`crate::Node::children`].
+    pub fn children(self) -> ListCursor {
+        let (next, left) = self.extension().map_or((NodeId::NONE, 0), |e| (e.first_child, e.num_children as usize));
+        ListCursor { next, left, follows_owner: false }
+    }
+}
