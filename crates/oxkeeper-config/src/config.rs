@@ -47,6 +47,8 @@ pub struct ServerConfig {
     pub oracle_path: Option<PathBuf>,
     /// `keepConnectionsOnLeaderLoss`
     pub keep_connections: bool,
+    /// Neither `snapCount` nor `snapSizeLimitInKb` is set.
+    pub proportional_snapshots: bool,
     pub session_secret: Option<SessionSecret>,
     /// `ssl.crl.location`
     pub client_crl_file: Option<PathBuf>,
@@ -101,6 +103,7 @@ impl ServerConfig {
             slow_request_threshold: Duration::from_millis(checked(r.int("slowRequestThresholdMs")?)),
             oracle_path: oracle_path(r, base.ensemble.as_ref())?,
             keep_connections: r.flag("keepConnectionsOnLeaderLoss")?,
+            proportional_snapshots: !r.is_set("snapCount") && !r.is_set("snapSizeLimitInKb"),
             session_secret: SessionSecret::read(r)?,
             client_crl_file: r.path("ssl.crl.location"),
             quorum_crl_file: r.path("ssl.quorum.crl.location"),

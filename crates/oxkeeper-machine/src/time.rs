@@ -65,3 +65,13 @@ pub fn wall() -> Duration {
         Some(machine) => machine.wall(),
     }
 }
+
+/// The CPU time of the calling thread. Simulated threads take no time, so they count as busy in every other second, which
+/// exercises the code for both kinds of load.
+pub fn thread_cpu_time() -> Duration {
+    match simulation().map(|machine| machine.now()) {
+        None => rustix::time::clock_gettime(rustix::time::ClockId::ThreadCPUTime).try_into().unwrap_or_default(),
+        Some(now) if now.as_secs() % 2 == 1 => now - Duration::from_secs(now.as_secs().div_ceil(2)),
+        Some(now) => Duration::from_secs(now.as_secs() / 2),
+    }
+}

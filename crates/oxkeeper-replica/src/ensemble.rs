@@ -161,7 +161,7 @@ impl Ensemble {
             Output::Proposed { zxid, txn } => {
                 let prepared = Prepared::of_leader(self.take_proposal(zxid));
                 flight.push(Proposed { prepared, origin: Origin::Elsewhere });
-                service.on_logged(txn.len(), out);
+                service.on_logged(txn.len(), cx.tree, out);
             }
             Output::Commit { through } => {
                 if self.consensus.is_leading() {
@@ -276,7 +276,7 @@ impl Ensemble {
     fn broadcast(&mut self, cx: &mut Step, service: &mut Service, zxid: Zxid, txn: TxnBytes) {
         let bytes = txn.len();
         self.drive(cx, service, Input::Propose { zxid, txn });
-        service.on_logged(bytes, cx.out);
+        service.on_logged(bytes, cx.tree, cx.out);
     }
 
     /// Returns the confirmation round that a sync must wait for. Without zxids the sync is dropped: an earlier write may

@@ -6,6 +6,7 @@
 use crate::clients::Clients;
 use crate::consensus::Consensus;
 use crate::extension::{self, Message};
+use crate::options::Options;
 use crate::output::Outputs;
 use crate::service::Service;
 use crate::step::Step;
@@ -14,7 +15,9 @@ use oxkeeper_types::{Epoch, ErrorCode, Millis, Xid};
 use oxkeeper_zab::{LinkId, RoleChange, ZabOptions};
 
 /// The longest hold, or one tick if that is longer. A connection with a short session timeout is closed earlier.
-pub(crate) const HOLD_MAX: Millis = Millis(2000);
+pub(crate) fn hold_max(options: &Options) -> Millis {
+    Millis(2000).max(options.tick)
+}
 /// The most bytes of requests and transactions that a hold keeps in memory.
 const HOLD_BYTES_MAX: usize = 64 << 20;
 
@@ -186,7 +189,7 @@ impl Failover {
         // clients go within `syncLimit`, or their sessions expire before they can move.
         let last_contact =
             heard_at.unwrap_or(if self.timed_out_at == Some(now) { now - self.silence_max } else { now });
-        let deadline = (now + HOLD_MAX.max(service.options.tick)).min(last_contact + self.silence_max);
+        let deadline = (now + hold_max(&service.options)).min(last_contact + self.silence_max);
         let reason = match () {
             () if !is_drained && !self.is_enabled => DisconnectReason::Disabled,
             () if !is_drained && !are_moves_logged => DisconnectReason::Unsupported,

@@ -19,6 +19,8 @@ pub struct Setup {
     pub replayed: u64,
     /// Take a snapshot as soon as possible.
     pub snapshot_wanted: bool,
+    /// A large tree gets a snapshot only once the log has grown in proportion to it, however many transactions that takes.
+    pub proportional_snapshots: bool,
     /// By default, ZooKeeper's computable passwords.
     pub session_passwords: SessionPasswords,
     /// `localSessionsEnabled`. As in ZooKeeper, a standalone server ignores it.

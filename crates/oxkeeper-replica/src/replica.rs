@@ -60,7 +60,7 @@ impl Replica {
             clients,
             writes: Writes::new(options.seed),
             flight: Flight::new(tree.last_processed()),
-            snapshots: Snapshots::new(&options, setup.replayed, setup.snapshot_wanted),
+            snapshots: Snapshots::new(&options, setup.proportional_snapshots, setup.replayed, setup.snapshot_wanted),
             space: DiskSpace::default(),
             reaper: Reaper::new(&options, now.monotonic),
             options,
@@ -336,6 +336,6 @@ impl Replica {
         let txn = self.service.prepare(cx, None, zxid, origin, request);
         let bytes = txn.len();
         cx.out.persist.push(Persist::Append { zxid, txn });
-        self.service.on_logged(bytes, cx.out);
+        self.service.on_logged(bytes, cx.tree, cx.out);
     }
 }

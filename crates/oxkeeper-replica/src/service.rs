@@ -13,10 +13,16 @@ use crate::snapshots::Snapshots;
 use crate::space::DiskSpace;
 use crate::step::Step;
 use crate::watch::WatchTable;
+use oxkeeper_proto::txn::Txn;
 use oxkeeper_tree::Tree;
 use oxkeeper_types::persist::TxnBytes;
 use oxkeeper_types::{OpCode, Zxid};
 use oxkeeper_zab::Zab;
+
+/// A batch ends once its data, changes and deliveries have taken about a millisecond. See [`crate::read`] for the unit.
+const APPLY_WORK_MAX: usize = 2 << 20;
+const CHANGE_WORK: usize = 2048;
+const DELIVERY_WORK: usize = 512;
 
 #[derive(Debug)]
 pub(crate) struct Service {
@@ -60,19 +66,27 @@ impl Service {
         txn
     }
 
-    pub fn on_logged(&mut self, bytes: usize, out: &mut Outputs) {
+    pub fn on_logged(&mut self, bytes: usize, tree: &Tree, out: &mut Outputs) {
         self.space.on_logged(bytes);
         self.clients.on_logged(bytes);
-        self.snapshots.on_logged(bytes, out);
+        self.snapshots.on_logged(bytes, tree, out);
     }
 
     /// Applies up to [`Options::apply_batch_max`] committed transactions, and responds to the syncs between them.
     pub fn apply_batch(&mut self, tree: &mut Tree, watches: &mut WatchTable, now: Now, out: &mut Outputs) {
+        let (mut work, first_delivery) = (0, out.deliveries.len());
         for _ in 0..self.options.apply_batch_max {
             match self.flight.pop_due() {
                 None => break,
-                Some(Due::Txn(proposed)) => self.apply(tree, watches, now, proposed, out),
+                Some(Due::Txn(proposed)) => {
+                    work += data_bytes(&proposed.prepared.entry.txn);
+                    self.apply(tree, watches, now, proposed, out);
+                    work += CHANGE_WORK * self.writes.changes();
+                }
                 Some(Due::Sync(sync)) => self.clients.respond_to_sync(&sync, tree.last_processed(), out),
+            }
+            if work + DELIVERY_WORK * (out.deliveries.len() - first_delivery) >= APPLY_WORK_MAX {
+                break;
             }
         }
     }
@@ -118,5 +132,16 @@ impl Service {
     #[inline]
     pub fn lacks_space_for(&self, op: OpCode, body: &[u8]) -> bool {
         self.refuses_growth() && crate::space::adds_data(op, body)
+    }
+}
+
+fn data_bytes(txn: &Txn) -> usize {
+    match txn {
+        Txn::Create { data, .. }
+        | Txn::CreateContainer { data, .. }
+        | Txn::CreateTtl { data, .. }
+        | Txn::SetData { data, .. } => data.as_ref().map_or(0, |data| data.len()),
+        Txn::Multi(parts) => parts.iter().map(data_bytes).sum(),
+        _ => 0,
     }
 }

@@ -8,9 +8,21 @@ use oxkeeper_tree::{ImageId, Tree};
 use oxkeeper_types::Zxid;
 use oxkeeper_types::persist::Persist;
 
+/// Below this size, snapshots follow `snapCount` and `snapSizeLimitInKb` alone.
+const LARGE_TREE_BYTES: u64 = 16 << 20;
+/// The log that a large tree's snapshot waits for, in percent of the snapshot's size. More would save writes and prolong a
+/// restart. Each server picks its own value, so that they do not all take their snapshots at once.
+const LOG_PERCENT: std::ops::Range<u64> = 51..55;
+/// The checksum, length and end marker of a log record.
+const RECORD_OVERHEAD_BYTES: u64 = 13;
+
 #[derive(Debug)]
 pub(crate) struct Snapshots {
     policy: SnapshotPolicy,
+    /// 0 unless snapshots are proportional.
+    log_percent: u64,
+    /// The log's growth since the last snapshot began.
+    log_bytes: u64,
     /// The log was rolled for a snapshot that has not started yet.
     is_due: bool,
     writing: Option<ImageId>,
@@ -22,12 +34,24 @@ pub(crate) struct Snapshots {
 }
 
 impl Snapshots {
-    pub fn new(options: &Options, replayed: u64, mut is_due: bool) -> Snapshots {
+    pub fn new(options: &Options, is_proportional: bool, replayed: u64, mut is_due: bool) -> Snapshots {
         let mut policy = SnapshotPolicy::new(options.snap_count, options.snap_size_limit_bytes, options.seed);
         for _ in 0..replayed {
             is_due |= policy.logged(0);
         }
-        Snapshots { policy, is_due, writing: None, released: Vec::new(), last: None, started: 0, skipped: 0 }
+        let percent = LOG_PERCENT.start + options.seed % (LOG_PERCENT.end - LOG_PERCENT.start);
+        let log_percent = if is_proportional { percent } else { 0 };
+        Snapshots {
+            policy,
+            log_percent,
+            log_bytes: 0,
+            is_due,
+            writing: None,
+            released: Vec::new(),
+            last: None,
+            started: 0,
+            skipped: 0,
+        }
     }
 
     pub fn last(&self) -> Option<Zxid> {
@@ -38,9 +62,17 @@ impl Snapshots {
         Counters { snapshots_started: self.started, snapshots_skipped: self.skipped, ..counters }
     }
 
-    pub fn on_logged(&mut self, bytes: usize, out: &mut Outputs) {
-        if self.policy.logged(bytes) {
+    pub fn on_logged(&mut self, bytes: usize, tree: &Tree, out: &mut Outputs) {
+        self.log_bytes += bytes as u64 + RECORD_OVERHEAD_BYTES;
+        if !self.policy.logged(bytes) {
+            return;
+        }
+        let image_bytes = tree.image_bytes();
+        if image_bytes < LARGE_TREE_BYTES || self.log_bytes * 100 >= image_bytes * self.log_percent {
             self.request(out);
+        } else {
+            // Log files stay as small as ever, because catching up a learner reads one from its start.
+            out.persist.push(Persist::RollLog);
         }
     }
 
@@ -57,7 +89,7 @@ impl Snapshots {
 
     pub fn start(&mut self, tree: &mut Tree, out: &mut Outputs) {
         let (image, zxid) = (tree.freeze(), tree.last_processed());
-        (self.is_due, self.writing) = (false, Some(image));
+        (self.is_due, self.writing, self.log_bytes) = (false, Some(image), 0);
         self.started += 1;
         out.controls.push(Control::Snapshot { image, zxid });
     }
@@ -82,6 +114,49 @@ impl Snapshots {
             if tree.has_image(image) {
                 tree.thaw(image);
             }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use oxkeeper_proto::txn::{Txn, TxnEntry, TxnHeader};
+    use oxkeeper_types::{OpCode, SessionId};
+
+    /// Logs 1 KB transactions, and returns the log's size at the first snapshot and how often the log was rolled.
+    fn first_snapshot(tree_bytes: usize, is_proportional: bool) -> (usize, usize) {
+        let mut tree = Tree::new(Default::default());
+        let txn = Txn::SetData {
+            op: OpCode::SetData,
+            path: "/".into(),
+            data: Some(vec![0; tree_bytes / 2].into()),
+            version: 1,
+        };
+        let header = TxnHeader { session: SessionId(1), cxid: 0, zxid: Zxid(1), time: 0 };
+        // The root's data counts twice.
+        tree.replay(&TxnEntry { header, txn, digest: None });
+        let mut snapshots =
+            Snapshots::new(&Options { snap_count: 100, ..Options::default() }, is_proportional, 0, false);
+        let mut out = Outputs::default();
+        let is_due = |_: &usize| {
+            snapshots.on_logged(1000 - RECORD_OVERHEAD_BYTES as usize, &tree, &mut out);
+            snapshots.can_start()
+        };
+        ((1..).find(is_due).unwrap() * 1000, out.persist.len())
+    }
+
+    #[test]
+    fn a_large_tree_waits_for_a_log_of_half_its_size_and_keeps_rolling() {
+        let (log_bytes, rolls) = first_snapshot(20_000_000, true);
+        assert!((10_000_000..12_000_000).contains(&log_bytes) && rolls >= 100, "{log_bytes} bytes in {rolls} files");
+    }
+
+    #[test]
+    fn a_small_tree_or_an_explicit_limit_follows_snap_count() {
+        for (tree_bytes, is_proportional) in [(15_000_000, true), (20_000_000, false)] {
+            let (log_bytes, rolls) = first_snapshot(tree_bytes, is_proportional);
+            assert!(log_bytes <= 101_000 && rolls == 1, "{log_bytes} bytes in {rolls} files");
         }
     }
 }

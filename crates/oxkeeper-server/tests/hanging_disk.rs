@@ -12,20 +12,22 @@ use watched_disk::Gate;
 
 #[test]
 fn hung_disk_blocks_clients_with_bounded_memory() {
-    const REQUESTS: usize = 200;
+    // Each connection has one such write in flight.
+    const REQUESTS: usize = 120;
     let gate = Gate::default();
-    let server = TestServer::start_on(Arc::new(gate.disk()), "");
-    let mut client = server.client();
-    assert_eq!(client.call(&create(1, "/a", b"", 0)).error, 0);
+    let server = TestServer::start_on(
+        Arc::new(gate.disk()),
+        "maxClientCnxns=0\nminSessionTimeout=600000\nmaxSessionTimeout=600000",
+    );
+    let mut clients: Vec<Client> = (0..REQUESTS).map(|_| server.client()).collect();
+    assert_eq!(clients[0].call(&create(1, "/a", b"", 0)).error, 0);
     let outstanding = || server.metric("outstanding_requests").parse::<usize>().unwrap();
     let data = vec![b'x'; 900_000];
     let shut = gate.shut();
-    let mut sending = client.socket.try_clone().unwrap();
-    let bytes = data.clone();
+    let sockets: Vec<TcpStream> = clients.iter().map(|client| client.socket.try_clone().unwrap()).collect();
+    let request = set(2, "/a", &data);
     let sender = std::thread::spawn(move || {
-        for xid in 0..REQUESTS {
-            std::io::Write::write_all(&mut sending, &set(xid as i32 + 2, "/a", &bytes)).unwrap();
-        }
+        sockets.into_iter().for_each(|mut socket| std::io::Write::write_all(&mut socket, &request).unwrap());
     });
     // Waits until the number of outstanding requests stops growing.
     let (mut last, mut since, end) = (0, Instant::now(), Instant::now() + TIMEOUT);
@@ -37,11 +39,9 @@ fn hung_disk_blocks_clients_with_bounded_memory() {
         }
         std::thread::sleep(Duration::from_millis(20));
     }
-    assert!(last < DISK_BYTES_MAX / data.len() + 40, "{last} requests of {REQUESTS} were accepted");
+    assert!(last < DISK_BYTES_MAX / data.len() + 30, "{last} requests of {REQUESTS} were accepted");
     drop(shut);
-    for xid in 0..REQUESTS {
-        assert_eq!(client.receive().xid, xid as i32 + 2);
-    }
+    clients.iter_mut().for_each(|client| assert_eq!(client.receive().xid, 2));
     sender.join().unwrap();
 }
 

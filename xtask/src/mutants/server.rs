@@ -113,11 +113,7 @@ pub const MUTANTS: &[Mutant] = &[
         name: "rest-of-a-packet-lost",
         what: "the first part of a split packet is dropped",
         like: "",
-        edits: &[(
-            "server/src/peer/intake.rs",
-            "            «self.buffer.extend_from_slice(rest);»\n            self.wanted = wanted(rest);",
-            "",
-        )],
+        edits: &[("server/src/peer/intake.rs", "self.buffer.extend_from_slice(rest);", "")],
     },
     Mutant {
         name: "frame-in-pieces-lost",

@@ -41,7 +41,8 @@ pub(super) const ROWS: &[OptionDef] = &[
     g(
         "snapCount",
         int(Unit::Count, 2, 100_000),
-        "Transactions between snapshots, randomised between half and all of this value.",
+        "Transactions between snapshots, randomised between half and all of this value. Unless this key or `snapSizeLimitInKb` is \
+         set, a large tree also waits until the log has grown to over half the snapshot's size.",
     )
     .clamped(),
     g(

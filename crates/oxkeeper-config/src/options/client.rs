@@ -115,7 +115,8 @@ pub(super) const ROWS: &[OptionDef] = &[
     g(
         "nio.numSelectorThreads",
         int_unset(Unit::Count, 1, "by cores"),
-        "Number of client I/O threads. Difference: They also serve reads, and the default differs.",
+        "The most client I/O threads; the server uses as many as the load needs. Difference: They also serve reads, and the \
+         default differs.",
     ),
     g("nio.numWorkerThreads", int_unset(Unit::Count, 0, "2 x cores"), "Number of client I/O worker threads.").jvm(),
     g("nio.directBufferBytes", int(Unit::Bytes, MIN_INT, 65536), "Buffers outside the Java heap.").jvm(),

@@ -9,12 +9,13 @@ pub use poll::{Poll, Registry, Source, Waker};
 pub use reserved::ReservedPort;
 
 use crate::simulation::{SocketId, simulation};
+use bytes::BytesMut;
 use oxkeeper_tls::stream::Stage;
 use oxkeeper_tls::{Context, Stream as Secured};
-use rustix::net::{RecvFlags, SendFlags};
+use rustix::net::{RecvFlags, SendAncillaryBuffer, SendFlags};
 use simulated::Simulated;
 use socket2::{Domain, Protocol, SockRef, Socket, Type};
-use std::io::{self, ErrorKind, Read, Write};
+use std::io::{self, ErrorKind, IoSlice, Read, Write};
 use std::net::{IpAddr, Shutdown, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
@@ -172,6 +173,38 @@ impl TcpStream {
             Stream::Real(socket) => Ok(rustix::net::send(socket, bytes, SendFlags::DONTWAIT | NO_SIGPIPE)?),
             Stream::Simulated(socket) => socket.send(bytes, false),
             Stream::Secured(secured) => secured.send_now(bytes),
+        }
+    }
+    /// Like [`TcpStream::receive`], but appends at most `bytes_max` to `buffer`.
+    pub fn receive_into(&self, buffer: &mut BytesMut, bytes_max: usize, waits: bool) -> io::Result<usize> {
+        let start = buffer.len();
+        let Stream::Real(socket) = &self.0 else {
+            // Initialising the memory is the price here, so ask for little more than what is there.
+            buffer.resize(start + bytes_max.min(self.arrived().max(4096)), 0);
+            let received = self.receive(&mut buffer[start..], waits);
+            buffer.truncate(start + received.as_ref().unwrap_or(&0));
+            return received;
+        };
+        buffer.reserve(bytes_max);
+        let flags = if waits { RecvFlags::empty() } else { RecvFlags::DONTWAIT };
+        let ((filled, _), _) = rustix::net::recv(socket, &mut buffer.spare_capacity_mut()[..bytes_max], flags)?;
+        let received = filled.len();
+        // SAFETY: `recv` has initialised that many bytes at the start of the spare capacity.
+        unsafe { buffer.set_len(start + received) };
+        Ok(received)
+    }
+    /// Like [`TcpStream::send_now`], for the concatenation of `parts`.
+    pub fn send_now_vectored(&self, parts: &[IoSlice]) -> io::Result<usize> {
+        /// The kernel's `IOV_MAX`.
+        const PARTS_MAX: usize = 1024;
+        let parts = &parts[..parts.len().min(PARTS_MAX)];
+        match (&self.0, parts) {
+            (_, [only]) => self.send_now(only),
+            (Stream::Real(socket), _) => {
+                let flags = SendFlags::DONTWAIT | NO_SIGPIPE;
+                Ok(rustix::net::sendmsg(socket, parts, &mut SendAncillaryBuffer::default(), flags)?)
+            }
+            _ => self.send_now(&Vec::from_iter(parts.iter().map(|part| &**part)).concat()),
         }
     }
     /// Bytes that have arrived and were not read.

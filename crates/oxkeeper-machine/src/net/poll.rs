@@ -6,6 +6,7 @@ use mio::unix::SourceFd;
 use mio::{Interest, Token};
 use std::io;
 use std::os::fd::{AsRawFd, RawFd};
+use std::sync::Arc;
 use std::time::Duration;
 
 #[derive(Debug)]
@@ -93,6 +94,19 @@ impl Poll {
 }
 
 impl Registry {
+    /// Raises an event whenever `poll` has a new one. A simulated machine does not support this.
+    pub fn register_poll(&self, poll: &Poll, token: usize) -> io::Result<()> {
+        let (Kind::Real(registry), Some((poll, _))) = (&self.0, &poll.real) else {
+            return Err(io::ErrorKind::Unsupported.into());
+        };
+        registry.register(&mut SourceFd(&poll.as_raw_fd()), Token(token), Interest::READABLE)
+    }
+    pub fn deregister_poll(&self, poll: &Poll) -> io::Result<()> {
+        let (Kind::Real(registry), Some((poll, _))) = (&self.0, &poll.real) else {
+            return Err(io::ErrorKind::Unsupported.into());
+        };
+        registry.deregister(&mut SourceFd(&poll.as_raw_fd()))
+    }
     pub fn register(&self, source: &impl Source, token: usize) -> io::Result<()> {
         match (&self.0, source.place()) {
             (Kind::Real(registry), Place::Real(fd, interest)) => {
@@ -118,19 +132,19 @@ impl Registry {
 }
 
 /// Wakes the polling thread with an event that has no socket.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Waker(Wake);
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 enum Wake {
-    Real(mio::Waker),
+    Real(Arc<mio::Waker>),
     Simulated(PollId, usize),
 }
 
 impl Waker {
     pub fn new(registry: &Registry, token: usize) -> io::Result<Waker> {
         Ok(Waker(match &registry.0 {
-            Kind::Real(registry) => Wake::Real(mio::Waker::new(registry, Token(token))?),
+            Kind::Real(registry) => Wake::Real(Arc::new(mio::Waker::new(registry, Token(token))?)),
             Kind::Simulated(poll) => Wake::Simulated(*poll, token),
         }))
     }

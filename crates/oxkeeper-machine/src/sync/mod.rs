@@ -8,7 +8,7 @@ use crate::simulation::{Simulation, ThreadId, simulation};
 use std::ops::{Deref, DerefMut};
 pub use std::sync::{Arc, LockResult, PoisonError, RwLockReadGuard, RwLockWriteGuard, Weak, atomic};
 use std::sync::{TryLockError, TryLockResult};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 /// The first pause of a simulated thread that polls a contended lock.
 const RETRY_PAUSE: Duration = Duration::from_micros(20);
@@ -27,8 +27,47 @@ fn wait_for<G>(machine: &dyn Simulation, try_lock: impl Fn() -> TryLockResult<G>
     }
 }
 
+/// Counts the threads that are blocked on a lock.
+///
+/// The standard locks are unfair: a thread that unlocks and locks again in a loop wins every time, because a blocked thread
+/// takes far longer to wake up. Such loops call `yield_to_waiters` in between.
 #[derive(Debug, Default)]
-pub struct Mutex<T>(std::sync::Mutex<T>);
+struct Waiters(atomic::AtomicU32);
+
+impl Waiters {
+    /// Bounds a yield, since new waiters may keep arriving.
+    const YIELD_MAX: Duration = Duration::from_millis(1);
+
+    #[inline]
+    fn acquire<G>(
+        &self,
+        try_lock: impl Fn() -> TryLockResult<G>,
+        lock: impl FnOnce() -> LockResult<G>,
+    ) -> LockResult<G> {
+        if let Some(machine) = simulation() {
+            return Ok(wait_for(machine, try_lock));
+        }
+        if let Ok(guard) = try_lock() {
+            return Ok(guard);
+        }
+        self.0.fetch_add(1, atomic::Ordering::Relaxed);
+        let guard = lock();
+        self.0.fetch_sub(1, atomic::Ordering::Relaxed);
+        guard
+    }
+
+    fn let_in(&self) {
+        let mut start = None;
+        while self.0.load(atomic::Ordering::Relaxed) > 0
+            && start.get_or_insert_with(Instant::now).elapsed() < Self::YIELD_MAX
+        {
+            std::thread::yield_now();
+        }
+    }
+}
+
+#[derive(Debug, Default)]
+pub struct Mutex<T>(std::sync::Mutex<T>, Waiters);
 
 /// Refers to its mutex, which a simulated [`Condvar`] must lock again.
 #[derive(Debug)]
@@ -39,14 +78,15 @@ pub struct MutexGuard<'a, T> {
 
 impl<T> Mutex<T> {
     pub const fn new(value: T) -> Mutex<T> {
-        Mutex(std::sync::Mutex::new(value))
+        Mutex(std::sync::Mutex::new(value), Waiters(atomic::AtomicU32::new(0)))
     }
     #[inline]
     pub fn lock(&self) -> LockResult<MutexGuard<'_, T>> {
-        self.guarded(match simulation() {
-            None => self.0.lock(),
-            Some(machine) => Ok(wait_for(machine, || self.0.try_lock())),
-        })
+        self.guarded(self.1.acquire(|| self.0.try_lock(), || self.0.lock()))
+    }
+    /// Lets blocked threads take the lock first. The caller must not hold it.
+    pub fn yield_to_waiters(&self) {
+        self.1.let_in();
     }
     #[inline]
     fn guarded<'a>(&'a self, guard: LockResult<std::sync::MutexGuard<'a, T>>) -> LockResult<MutexGuard<'a, T>> {
@@ -74,28 +114,26 @@ impl<T> DerefMut for MutexGuard<'_, T> {
 }
 
 #[derive(Debug, Default)]
-pub struct RwLock<T>(std::sync::RwLock<T>);
+pub struct RwLock<T>(std::sync::RwLock<T>, Waiters);
 
 impl<T> RwLock<T> {
     pub const fn new(value: T) -> RwLock<T> {
-        RwLock(std::sync::RwLock::new(value))
+        RwLock(std::sync::RwLock::new(value), Waiters(atomic::AtomicU32::new(0)))
     }
     #[inline]
     pub fn read(&self) -> LockResult<RwLockReadGuard<'_, T>> {
-        match simulation() {
-            None => self.0.read(),
-            Some(machine) => Ok(wait_for(machine, || self.0.try_read())),
-        }
+        self.1.acquire(|| self.0.try_read(), || self.0.read())
     }
     pub fn try_read(&self) -> TryLockResult<RwLockReadGuard<'_, T>> {
         self.0.try_read()
     }
     #[inline]
     pub fn write(&self) -> LockResult<RwLockWriteGuard<'_, T>> {
-        match simulation() {
-            None => self.0.write(),
-            Some(machine) => Ok(wait_for(machine, || self.0.try_write())),
-        }
+        self.1.acquire(|| self.0.try_write(), || self.0.write())
+    }
+    /// Lets blocked threads take the lock first. The caller must not hold it.
+    pub fn yield_to_waiters(&self) {
+        self.1.let_in();
     }
 }
 

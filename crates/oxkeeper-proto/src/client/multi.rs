@@ -77,16 +77,19 @@ pub fn read_multi<'a>(r: &mut Reader<'a>) -> Result<MultiOps<'a>, DecodeError> {
     let mut ops: MultiOps<'a> = Vec::new();
     loop {
         let at = r.position();
-        let header = MultiHeader::read(r)?;
-        if header.done {
-            return Ok(ops);
-        }
-        let op = read_one(r, header.op, at)?;
+        let Some(op) = read_multi_op(r)? else { return Ok(ops) };
         if ops.first().is_some_and(|first| first.is_read() != op.is_read()) {
             return Err(DecodeError::MixedMulti { at });
         }
         ops.push(op);
     }
+}
+
+/// Decodes the next operation of a multi or multiRead. `None` at its end.
+pub fn read_multi_op<'a>(r: &mut Reader<'a>) -> Result<Option<MultiOp<'a>>, DecodeError> {
+    let at = r.position();
+    let header = MultiHeader::read(r)?;
+    if header.done { Ok(None) } else { read_one(r, header.op, at).map(Some) }
 }
 
 fn read_one<'a>(r: &mut Reader<'a>, number: i32, at: usize) -> Result<MultiOp<'a>, DecodeError> {
@@ -154,40 +157,48 @@ pub enum MultiResult {
 }
 
 pub fn write_multi_results(results: &[MultiResult], w: &mut Writer) {
-    for result in results {
-        let mut header = |op: OpCode| MultiHeader::write(op.number(), false, 0, w);
-        match result {
-            MultiResult::Create { path } => {
-                header(OpCode::Create);
-                w.string(path);
-            }
-            MultiResult::Create2 { path, stat } => {
-                header(OpCode::Create2);
-                w.string(path);
-                w.stat(stat);
-            }
-            MultiResult::Delete => header(OpCode::Delete),
-            MultiResult::SetData { stat } => {
-                header(OpCode::SetData);
-                w.stat(stat);
-            }
-            MultiResult::Check => header(OpCode::Check),
-            MultiResult::GetData { data, stat } => {
-                header(OpCode::GetData);
-                w.buffer(data.as_deref());
-                w.stat(stat);
-            }
-            MultiResult::GetChildren { names } => {
-                header(OpCode::GetChildren);
-                w.strings(names);
-            }
-            MultiResult::Error(code) => {
-                MultiHeader::write(OpCode::Error.number(), false, *code, w);
-                w.int(*code);
-            }
+    results.iter().for_each(|result| write_multi_result(result, w));
+    MultiHeader::write(-1, true, -1, w);
+}
+
+/// Begins a successful result, for a caller that encodes its content.
+pub fn write_multi_result_header(op: OpCode, w: &mut Writer) {
+    MultiHeader::write(op.number(), false, 0, w);
+}
+
+/// Encodes one result, without ending the list.
+pub fn write_multi_result(result: &MultiResult, w: &mut Writer) {
+    let mut header = |op: OpCode| write_multi_result_header(op, w);
+    match result {
+        MultiResult::Create { path } => {
+            header(OpCode::Create);
+            w.string(path);
+        }
+        MultiResult::Create2 { path, stat } => {
+            header(OpCode::Create2);
+            w.string(path);
+            w.stat(stat);
+        }
+        MultiResult::Delete => header(OpCode::Delete),
+        MultiResult::SetData { stat } => {
+            header(OpCode::SetData);
+            w.stat(stat);
+        }
+        MultiResult::Check => header(OpCode::Check),
+        MultiResult::GetData { data, stat } => {
+            header(OpCode::GetData);
+            w.buffer(data.as_deref());
+            w.stat(stat);
+        }
+        MultiResult::GetChildren { names } => {
+            header(OpCode::GetChildren);
+            w.strings(names);
+        }
+        MultiResult::Error(code) => {
+            MultiHeader::write(OpCode::Error.number(), false, *code, w);
+            w.int(*code);
         }
     }
-    MultiHeader::write(-1, true, -1, w);
 }
 
 /// Reads results as a client does.

@@ -127,6 +127,25 @@ impl Packet {
         }
     }
 
+    /// Like [`Packet::write`], but leaves out a proposal's transaction of at least `bytes_min`. Returns it with its position.
+    pub fn write_around_payload(&self, out: &mut Vec<u8>, bytes_min: usize) -> Option<(usize, &Bytes)> {
+        let (kind, zxid, txn) = match self {
+            Packet::Proposal { zxid, txn } if txn.len() >= bytes_min => (PROPOSAL, zxid, txn),
+            Packet::Inform { zxid, txn } if txn.len() >= bytes_min => (INFORM, zxid, txn),
+            _ => {
+                self.write(out);
+                return None;
+            }
+        };
+        let mut w = Writer::new(out);
+        w.int(kind);
+        w.long(zxid.0);
+        w.count(txn.len());
+        let position = w.out.len();
+        w.int(-1);
+        Some((position, txn))
+    }
+
     /// Appends the packet as it stands in the stream.
     pub fn write(&self, out: &mut Vec<u8>) {
         let mut w = Writer::new(out);

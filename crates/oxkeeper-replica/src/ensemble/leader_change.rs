@@ -2,7 +2,7 @@
 
 use super::Ensemble;
 use crate::extension::Message;
-use crate::failover::{DisconnectReason, HOLD_MAX};
+use crate::failover::{DisconnectReason, hold_max};
 use crate::input::{self, Now, Submitted};
 use crate::output::Outputs;
 use crate::service::Service;
@@ -48,7 +48,7 @@ impl Ensemble {
         if !service.flight.has_due() && self.failover.advance(cx, &self.consensus, &mut service.clients) {
             service.resume(cx, watches);
             // Other servers may still hold their connections, which a snapshot would close.
-            let until = cx.now.monotonic + HOLD_MAX.max(service.options.tick);
+            let until = cx.now.monotonic + hold_max(&service.options);
             self.drive(cx, service, Event::KeepHistory { until });
             self.transfer.wake(cx.now, &service.clients);
         }

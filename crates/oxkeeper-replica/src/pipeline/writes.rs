@@ -95,6 +95,11 @@ impl Writes {
         applied
     }
 
+    /// The number of changes that the last applied transaction made.
+    pub fn changes(&self) -> usize {
+        self.changes.len()
+    }
+
     /// The changes of the last applied transaction, for [`Writes::trigger_deferred`].
     pub fn take_changes(&mut self) -> Vec<Change> {
         std::mem::take(&mut self.changes)

@@ -1,31 +1,63 @@
 //! getChildren, getChildren2, getAllChildrenNumber.
 
-use super::{Reading, Refusal};
+use super::{ITEM_WORK, Reading, Refusal};
 use crate::state::WatchAccess;
 use crate::watch::WatchKind;
 use oxkeeper_proto::client::{PathRequest, PathWatchRequest};
 use oxkeeper_proto::jute::{Reader, Writer};
-use oxkeeper_types::Perms;
+use oxkeeper_tree::{ListCursor, ViewNode};
 use oxkeeper_types::path::utf16_length;
+use oxkeeper_types::{Perms, Stat};
+
+/// A list of children that is being encoded.
+#[derive(Debug)]
+pub(super) struct Listing {
+    cursor: ListCursor,
+    /// Follows the names.
+    stat: Option<Stat>,
+    /// The length of the names so far, for the metrics.
+    pub length: usize,
+}
+
+impl Listing {
+    pub fn begin(node: ViewNode, with_stat: bool, w: &mut Writer) -> Listing {
+        let cursor = node.children();
+        w.count(cursor.remaining());
+        Listing { cursor, stat: with_stat.then(|| node.stat()), length: 0 }
+    }
+
+    /// Returns whether the list is complete.
+    pub fn advance(&mut self, reading: &Reading<impl WatchAccess>, w: &mut Writer) -> bool {
+        while let Some(child) = reading.view.next(&mut self.cursor) {
+            let name = child.name();
+            w.string(name);
+            self.length += utf16_length(name);
+            if !reading.spend(ITEM_WORK + name.len()) && self.cursor.remaining() > 0 {
+                return false;
+            }
+        }
+        self.stat.iter().for_each(|stat| w.stat(stat));
+        true
+    }
+}
 
 impl<W: WatchAccess> Reading<'_, W> {
     pub(super) fn get_children(&self, r: &mut Reader, w: &mut Writer, with_stat: bool) -> Result<(), Refusal> {
         let request = PathWatchRequest::read(r)?;
-        let node = self.node_with(&request.path, Perms::READ)?;
+        let mut listing = Listing::begin(self.readable(&request.path)?, with_stat, w);
+        self.require_room(listing.cursor.remaining() * ITEM_WORK)?;
+        if !listing.advance(self, w) {
+            return Err(Refusal::TooLarge);
+        }
+        self.watch_children(&request);
+        self.count(&request.path, listing.length);
+        Ok(())
+    }
+
+    pub(super) fn watch_children(&self, request: &PathWatchRequest) {
         if request.watch {
             self.register(&request.path, WatchKind::Child);
         }
-        w.count(node.num_children());
-        let mut bytes = 0;
-        for name in node.children() {
-            w.string(name);
-            bytes += utf16_length(name);
-        }
-        self.count(&request.path, bytes);
-        if with_stat {
-            w.stat(&node.stat());
-        }
-        Ok(())
     }
 
     /// All descendants, not only children.

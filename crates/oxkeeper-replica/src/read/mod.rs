@@ -3,12 +3,16 @@
 //!
 //! The checks follow ZooKeeper's order (`FinalRequestProcessor.processRequest`): decoding, existence, ACL. The common
 //! paths do not allocate.
+//!
+//! Work is measured in bytes: what a read copies, plus a weight for each node that it visits. A read that needs more than
+//! its caller allows becomes a [`SlicedRead`].
 
 mod acl;
 mod children;
 mod data;
 mod multi;
 mod session;
+mod sliced;
 mod watches;
 
 use crate::auth::AclMemo;
@@ -18,12 +22,21 @@ use crate::state::{Caller, State, WatchAccess};
 use oxkeeper_proto::client::{ReplyHeader, XID_PING, write_multi_results};
 use oxkeeper_proto::frame;
 use oxkeeper_proto::jute::{DecodeError, Reader, Writer};
-use oxkeeper_tree::Node;
-use oxkeeper_types::{ErrorCode, OpCode, Perms, Xid};
-use std::cell::RefCell;
+use oxkeeper_tree::{Node, View, ViewNode};
+use oxkeeper_types::{AclList, ErrorCode, OpCode, Perms, Xid, Zxid};
+pub use sliced::{Slice, SlicedRead};
+use std::cell::{Cell, RefCell};
+
+/// The work of visiting a node, which is mostly a cache miss.
+const ITEM_WORK: usize = 96;
+/// The work per byte of a request that consists of paths to look up.
+const PATH_WORK: usize = 12;
 
 /// Why a read fails.
+#[derive(Clone, Copy, Debug)]
 pub(crate) enum Refusal {
+    /// Not an error: the read exceeds [`ReadContext::work_max`], and has had no effect.
+    TooLarge,
     Code(ErrorCode),
     /// Reported as `MarshallingError`; the connection stays open.
     Malformed(DecodeError),
@@ -50,18 +63,40 @@ pub struct ReadDone {
     pub malformed: Option<DecodeError>,
 }
 
-/// The context of one read.
+/// A read (see [`OpCode::is_read`]). `body` follows the request header.
+#[derive(Clone, Copy, Debug)]
+pub struct ReadRequest<'a> {
+    pub xid: Xid,
+    pub op: OpCode,
+    pub body: &'a [u8],
+}
+
+/// What a read needs besides the tree.
+pub struct ReadContext<'a, W> {
+    pub options: &'a Options,
+    pub caller: &'a Caller<'a>,
+    pub watches: &'a W,
+    /// Records the read.
+    pub reads: &'a mut Namespaces,
+    /// The limit for one acquisition of the lock. A single node is never split.
+    pub work_max: usize,
+}
+
+/// One read, or one slice of it.
 pub(crate) struct Reading<'a, W> {
     pub state: &'a State,
+    pub view: View<'a>,
     pub options: &'a Options,
     pub caller: &'a Caller<'a>,
     pub watches: &'a W,
     pub reads: RefCell<&'a mut Namespaces>,
     pub acl_memo: AclMemo,
+    work: Cell<usize>,
+    work_max: usize,
 }
 
 impl State {
-    /// Serves one read (see [`OpCode::is_read`]) and records it in `reads`. `body` follows the request header.
+    /// Like [`State::read_within`], without a limit.
     #[allow(clippy::too_many_arguments)] // Each has a different owner.
     pub fn read(
         &self,
@@ -74,57 +109,83 @@ impl State {
         body: &[u8],
         out: &mut Vec<u8>,
     ) -> ReadDone {
-        let reading =
-            Reading { state: self, options, caller, watches, reads: RefCell::new(reads), acl_memo: AclMemo::default() };
-        if matches!(op, OpCode::SetWatches | OpCode::SetWatches2)
-            && let Err(error) = reading.restore_watches(op, body, out)
-        {
-            return self.refuse(op, xid, Refusal::Malformed(error), out.len(), out);
-        }
-        let xid = if op == OpCode::Ping { XID_PING } else { xid };
-        let start = out.len();
-        let mut answered = Ok(());
-        frame::append(out, |out| {
-            let mut w = Writer::new(out);
-            ReplyHeader { xid, zxid: self.tree.last_processed(), error: 0 }.write(&mut w);
-            answered = reading.answer(op, &mut Reader::unbounded(body), &mut w);
-        });
-        match answered {
-            Ok(()) => ReadDone { error: ErrorCode::Ok, malformed: None },
-            Err(refusal) => self.refuse(op, xid, refusal, start, out),
-        }
+        let context = ReadContext { options, caller, watches, reads, work_max: usize::MAX };
+        self.read_within(context, ReadRequest { xid, op, body }, out).expect("there is no limit").0
     }
 
-    /// Replaces the output after `start` with an error response.
-    fn refuse(&self, op: OpCode, xid: Xid, refusal: Refusal, start: usize, out: &mut Vec<u8>) -> ReadDone {
-        let done = match &refusal {
-            Refusal::Code(error) => ReadDone { error: *error, malformed: None },
-            Refusal::Malformed(why) => ReadDone { error: ErrorCode::MarshallingError, malformed: Some(*why) },
-            Refusal::WritesInMultiRead => {
-                let why = DecodeError::MixedMulti { at: 0 };
-                ReadDone { error: ErrorCode::MarshallingError, malformed: Some(why) }
-            }
+    /// Serves one read, and also returns the work that it did on lists. `None` if it must become a [`SlicedRead`].
+    #[inline]
+    pub fn read_within(
+        &self,
+        context: ReadContext<impl WatchAccess>,
+        mut request: ReadRequest,
+        out: &mut Vec<u8>,
+    ) -> Option<(ReadDone, usize)> {
+        let (reading, zxid) = (Reading::new(self, self.tree.current_view(), context), self.tree.last_processed());
+        let mut answered = match request.op {
+            OpCode::SetWatches | OpCode::SetWatches2 => reading.restore_watches(request.op, request.body, out),
+            _ => Ok(()),
         };
-        // ZooKeeper has already begun the result list when it finds a null path in a multiRead.
-        let empty_results = match &refusal {
-            Refusal::WritesInMultiRead => true,
-            Refusal::Malformed(why) => op == OpCode::MultiRead && matches!(why, DecodeError::Null { .. }),
-            Refusal::Code(_) => false,
+        if request.op == OpCode::Ping {
+            request.xid = XID_PING;
+        }
+        let start = out.len();
+        frame::append(out, |out| {
+            let mut w = Writer::new(out);
+            ReplyHeader { xid: request.xid, zxid, error: 0 }.write(&mut w);
+            answered = answered.and_then(|()| reading.answer(request.op, request.body, &mut w));
+        });
+        let Err(refusal) = answered else {
+            return Some((ReadDone { error: ErrorCode::Ok, malformed: None }, reading.work.get()));
         };
         out.truncate(start);
-        frame::append(out, |out| {
-            let header = ReplyHeader { xid, zxid: self.tree.last_processed(), error: done.error.number() };
-            header.write(&mut Writer::new(out));
-            if empty_results {
-                write_multi_results(&[], &mut Writer::new(out));
-            }
-        });
-        done
+        (!matches!(refusal, Refusal::TooLarge))
+            .then(|| (write_refusal(request, zxid, refusal, out), reading.work.get()))
     }
 }
 
-impl<W: WatchAccess> Reading<'_, W> {
-    fn answer(&self, op: OpCode, r: &mut Reader, w: &mut Writer) -> Result<(), Refusal> {
+/// Appends an error response.
+fn write_refusal(request: ReadRequest, zxid: Zxid, refusal: Refusal, out: &mut Vec<u8>) -> ReadDone {
+    let malformed = |why| ReadDone { error: ErrorCode::MarshallingError, malformed: Some(why) };
+    let (done, empty_results) = match refusal {
+        Refusal::Code(error) => (ReadDone { error, malformed: None }, false),
+        // ZooKeeper has already begun the result list when it finds a null path in a multiRead.
+        Refusal::Malformed(why) => {
+            (malformed(why), request.op == OpCode::MultiRead && matches!(why, DecodeError::Null { .. }))
+        }
+        Refusal::WritesInMultiRead => (malformed(DecodeError::MixedMulti { at: 0 }), true),
+        Refusal::TooLarge => unreachable!("{:?} is sliced instead", request.op),
+    };
+    frame::append(out, |out| {
+        ReplyHeader { xid: request.xid, zxid, error: done.error.number() }.write(&mut Writer::new(out));
+        if empty_results {
+            write_multi_results(&[], &mut Writer::new(out));
+        }
+    });
+    done
+}
+
+impl<'a, W: WatchAccess> Reading<'a, W> {
+    fn new(state: &'a State, view: View<'a>, context: ReadContext<'a, W>) -> Reading<'a, W> {
+        let ReadContext { options, caller, watches, reads, work_max } = context;
+        let (reads, acl_memo, work) = (RefCell::new(reads), AclMemo::default(), Cell::new(0));
+        Reading { state, view, options, caller, watches, reads, acl_memo, work, work_max }
+    }
+
+    /// Records work. Returns whether there is room for more.
+    #[inline]
+    fn spend(&self, work: usize) -> bool {
+        self.work.set(self.work.get() + work);
+        self.work.get() < self.work_max
+    }
+
+    /// Fails early for a read that is known to need this much work.
+    fn require_room(&self, work: usize) -> Result<(), Refusal> {
+        if work > self.work_max { Err(Refusal::TooLarge) } else { Ok(()) }
+    }
+
+    fn answer(&self, op: OpCode, body: &[u8], w: &mut Writer) -> Result<(), Refusal> {
+        let r = &mut Reader::unbounded(body);
         match op {
             OpCode::Ping | OpCode::SetWatches | OpCode::SetWatches2 => Ok(()),
             OpCode::Exists => self.exists(r, w),
@@ -133,9 +194,9 @@ impl<W: WatchAccess> Reading<'_, W> {
             OpCode::GetChildren => self.get_children(r, w, false),
             OpCode::GetChildren2 => self.get_children(r, w, true),
             OpCode::GetAllChildrenNumber => self.get_all_children_number(r, w),
-            OpCode::GetEphemerals => self.get_ephemerals(r, w),
+            OpCode::GetEphemerals => self.get_ephemerals(body, w),
             OpCode::WhoAmI => self.who_am_i(w),
-            OpCode::MultiRead => self.multi_read(r, w),
+            OpCode::MultiRead => self.multi_read(body, w),
             OpCode::AddWatch => self.add_watch(r, w),
             OpCode::CheckWatches => self.check_watches(r),
             OpCode::RemoveWatches => self.remove_watches(r),
@@ -150,13 +211,24 @@ impl<W: WatchAccess> Reading<'_, W> {
         Ok(node)
     }
 
+    /// The same in the view, for READ.
+    fn readable(&self, path: &str) -> Result<ViewNode<'a>, ErrorCode> {
+        let node = self.view.node(path).ok_or(ErrorCode::NoNode)?;
+        self.check_acl(node.acl(), Perms::READ)?;
+        Ok(node)
+    }
+
     /// For the metrics by namespace.
     fn count(&self, path: &str, bytes: usize) {
         self.reads.borrow_mut().read(path, bytes);
     }
 
     fn check(&self, node: &Node, perms: Perms) -> Result<(), ErrorCode> {
-        let acl = self.state.tree.acl_of(node).map(|list| &**list);
+        self.check_acl(self.state.tree.acl_of(node), perms)
+    }
+
+    fn check_acl(&self, acl: Option<&AclList>, perms: Perms) -> Result<(), ErrorCode> {
+        let acl = acl.map(|list| &**list);
         if self.acl_memo.allowed(self.options, acl, perms, self.caller.auth) { Ok(()) } else { Err(ErrorCode::NoAuth) }
     }
 }

@@ -1,11 +1,13 @@
 //! multiRead: several getData and getChildren in one request. Each has an error of its own; watch flags are ignored.
 
-use super::{Reading, Refusal};
+use super::children::Listing;
+use super::{ITEM_WORK, PATH_WORK, Reading, Refusal};
 use crate::state::WatchAccess;
-use oxkeeper_proto::client::{MultiOp, MultiResult, read_multi, write_multi_results};
+use oxkeeper_proto::client::{
+    MultiOp, MultiResult, read_multi, read_multi_op, write_multi_result, write_multi_result_header, write_multi_results,
+};
 use oxkeeper_proto::jute::{Reader, Writer};
-use oxkeeper_types::path::utf16_length;
-use oxkeeper_types::{ErrorCode, Perms};
+use oxkeeper_types::ErrorCode;
 use std::collections::BTreeSet;
 
 /// The most data and child names that one response may carry. Admits the `TreeCache` recipe's batches of 100 full nodes.
@@ -13,53 +15,122 @@ const RESPONSE_BYTES_MAX: usize = 128 << 20;
 /// How much of that may come from repeated reads, which would otherwise turn one large node into a huge response.
 const REPEATED_BYTES_MAX: usize = 4 << 20;
 
-impl<W: WatchAccess> Reading<'_, W> {
-    pub(super) fn multi_read(&self, r: &mut Reader, w: &mut Writer) -> Result<(), Refusal> {
-        let ops = read_multi(r)?;
-        if ops.iter().any(|op| !op.is_read()) {
-            return Err(Refusal::WritesInMultiRead);
-        }
-        self.check_response_size(&ops)?;
-        let results: Vec<MultiResult> =
-            ops.iter().map(|op| self.read_one(op).unwrap_or_else(|code| MultiResult::Error(code.number()))).collect();
-        write_multi_results(&results, w);
-        Ok(())
-    }
+/// The progress of a multiRead.
+#[derive(Debug, Default)]
+pub(super) struct MultiRead {
+    /// The offset of the current operation in the request's body.
+    offset: usize,
+    /// Its unfinished list, and whether that repeats an earlier operation.
+    listing: Option<(Listing, bool)>,
+    /// The operations so far, by opcode and node.
+    seen: BTreeSet<(i32, u32)>,
+    bytes: usize,
+    repeated_bytes: usize,
+}
 
-    /// Rejects an oversized response before anything is copied.
-    fn check_response_size(&self, ops: &[MultiOp]) -> Result<(), ErrorCode> {
-        let (mut total, mut repeated, mut seen) = (0, 0, BTreeSet::new());
-        for op in ops {
-            let Ok(node) = self.node_with(op.path(), Perms::READ) else { continue };
-            let bytes = match op {
-                MultiOp::GetData(_) => node.data().map_or(0, <[u8]>::len),
-                _ => node.children().map(|name| 4 + name.len()).sum(),
+/// The operations that succeeded and the sizes of their results, for the metrics.
+pub(super) type Completed<'b> = Vec<(MultiOp<'b>, usize)>;
+
+impl MultiRead {
+    /// Returns whether the response is complete.
+    pub fn advance<'b>(
+        &mut self,
+        reading: &Reading<impl WatchAccess>,
+        body: &'b [u8],
+        w: &mut Writer,
+        completed: &mut Completed<'b>,
+    ) -> Result<bool, Refusal> {
+        loop {
+            let mut r = Reader::unbounded(&body[self.offset..]);
+            let op = match read_multi_op(&mut r) {
+                Ok(Some(op)) if op.is_read() => op,
+                Ok(None) => break,
+                // The error depends on the whole request.
+                _ => {
+                    return Err(read_multi(&mut Reader::unbounded(body))
+                        .map_or_else(Refusal::from, |_| Refusal::WritesInMultiRead));
+                }
             };
-            total += bytes;
-            if !seen.insert((op.op().number(), op.path())) {
-                repeated += bytes;
+            if self.listing.is_none()
+                && let Some(bytes) = self.begin(reading, &op, w)?
+            {
+                completed.push((op, bytes));
+            } else if let Some((mut listing, is_repeated)) = self.listing.take() {
+                let start = w.out.len();
+                let is_complete = listing.advance(reading, w);
+                self.add_bytes(reading, w.out.len() - start, is_repeated)?;
+                if !is_complete {
+                    self.listing = Some((listing, is_repeated));
+                    return Ok(false);
+                }
+                completed.push((op, listing.length));
             }
-            // A raised `jute.maxbuffer` raises both limits.
-            let floor = self.options.record_bytes_max;
-            if total > RESPONSE_BYTES_MAX.max(floor) || repeated > REPEATED_BYTES_MAX.max(floor) {
-                return Err(ErrorCode::MarshallingError);
+            self.offset += r.position();
+            if !reading.spend(ITEM_WORK + PATH_WORK * r.position()) {
+                return Ok(false);
             }
+        }
+        write_multi_results(&[], w);
+        Ok(true)
+    }
+
+    /// Writes an error, the start of a list, or a node's data, whose length it returns.
+    fn begin(
+        &mut self,
+        reading: &Reading<impl WatchAccess>,
+        op: &MultiOp,
+        w: &mut Writer,
+    ) -> Result<Option<usize>, ErrorCode> {
+        let node = match reading.readable(op.path()) {
+            Ok(node) => node,
+            Err(code) => {
+                write_multi_result(&MultiResult::Error(code.number()), w);
+                return Ok(None);
+            }
+        };
+        let is_repeated = !self.seen.insert((op.op().number(), node.slot()));
+        write_multi_result_header(op.op(), w);
+        if let MultiOp::GetChildren(_) = op {
+            self.listing = Some((Listing::begin(node, false, w), is_repeated));
+            return Ok(None);
+        }
+        let bytes = node.data().map_or(0, <[u8]>::len);
+        self.add_bytes(reading, bytes, is_repeated)?;
+        reading.spend(bytes);
+        w.buffer(node.data());
+        w.stat(&node.stat());
+        Ok(Some(bytes))
+    }
+
+    fn add_bytes(
+        &mut self,
+        reading: &Reading<impl WatchAccess>,
+        bytes: usize,
+        is_repeated: bool,
+    ) -> Result<(), ErrorCode> {
+        self.bytes += bytes;
+        self.repeated_bytes += if is_repeated { bytes } else { 0 };
+        // A raised `jute.maxbuffer` raises both limits.
+        let floor = reading.options.record_bytes_max;
+        if self.bytes > RESPONSE_BYTES_MAX.max(floor) || self.repeated_bytes > REPEATED_BYTES_MAX.max(floor) {
+            return Err(ErrorCode::MarshallingError);
         }
         Ok(())
     }
+}
 
-    fn read_one(&self, op: &MultiOp) -> Result<MultiResult, ErrorCode> {
-        let node = self.node_with(op.path(), Perms::READ)?;
-        Ok(match op {
-            MultiOp::GetData(_) => {
-                self.count(op.path(), node.data().map_or(0, <[u8]>::len));
-                MultiResult::GetData { data: node.data().map(<[u8]>::to_vec), stat: node.stat() }
-            }
-            MultiOp::GetChildren(_) => {
-                self.count(op.path(), node.children().map(utf16_length).sum());
-                MultiResult::GetChildren { names: node.children().map(str::to_owned).collect() }
-            }
-            op => unreachable!("{:?} was sorted out above", op.op()),
-        })
+impl<W: WatchAccess> Reading<'_, W> {
+    pub(super) fn multi_read(&self, body: &[u8], w: &mut Writer) -> Result<(), Refusal> {
+        self.require_room(PATH_WORK * body.len())?;
+        let mut completed = Vec::new();
+        if !MultiRead::default().advance(self, body, w, &mut completed)? {
+            return Err(Refusal::TooLarge);
+        }
+        self.count_all(completed);
+        Ok(())
+    }
+
+    pub(super) fn count_all(&self, completed: Completed) {
+        completed.iter().for_each(|(op, bytes)| self.count(op.path(), *bytes));
     }
 }

@@ -1,11 +1,76 @@
 //! addWatch, checkWatches, removeWatches, setWatches, setWatches2.
 
-use super::{Reading, Refusal};
+use super::{PATH_WORK, Reading, Refusal};
 use crate::state::WatchAccess;
 use crate::watch::{self, WatchKind, WatcherType};
 use oxkeeper_proto::client::{AddWatchRequest, SetWatches2Request, SetWatchesRequest, WatchesRequest};
-use oxkeeper_proto::jute::{DecodeError, Reader, Writer};
-use oxkeeper_types::{Acl, ErrorCode, Id, OpCode, Perms};
+use oxkeeper_proto::jute::{DecodeError, Reader, Strings, Writer};
+use oxkeeper_types::{Acl, ErrorCode, Id, OpCode, Perms, Zxid};
+
+/// Restoring a watch also updates the watch table.
+const RESTORE_WORK: usize = 2 * PATH_WORK;
+
+/// The progress of a sliced setWatches. Each watch is restored atomically against the current tree, as if the client had
+/// split its request, which ZooKeeper's clients do too.
+#[derive(Debug)]
+pub(super) struct Restore {
+    relative_zxid: Zxid,
+    /// The lengths of the request's lists, without the paths that are done.
+    left: Vec<usize>,
+    /// The current list, and the offset of its next path in the request's body.
+    list: usize,
+    offset: usize,
+}
+
+impl Restore {
+    pub fn begin(op: OpCode, body: &[u8]) -> Result<Restore, DecodeError> {
+        let mut request = read_set_watches(op, body)?;
+        let left = lists(&mut request).map(|list| list.len()).into();
+        // The first path follows the zxid and a count.
+        Ok(Restore { relative_zxid: request.relative_zxid, left, list: 0, offset: 12 })
+    }
+
+    /// Appends missed events. Returns whether all watches are restored.
+    pub fn advance(
+        &mut self,
+        reading: &Reading<impl WatchAccess>,
+        body: &[u8],
+        out: &mut Vec<u8>,
+    ) -> Result<bool, DecodeError> {
+        let [data, exist, child, persistent, recursive] = Default::default();
+        let mut part =
+            SetWatches2Request { relative_zxid: self.relative_zxid, data, exist, child, persistent, recursive };
+        while let Some(left) = self.left.get_mut(self.list) {
+            if *left == 0 {
+                (self.list, self.offset) = (self.list + 1, self.offset + 4);
+                continue;
+            }
+            let mut r = Reader::unbounded(&body[self.offset..]);
+            lists(&mut part)[self.list].push(r.required_string()?);
+            (*left, self.offset) = (*left - 1, self.offset + r.position());
+            if !reading.spend(RESTORE_WORK * r.position()) {
+                break;
+            }
+        }
+        reading.restore(&part, out);
+        Ok(self.list == self.left.len())
+    }
+}
+
+/// In wire order.
+fn lists<'r, 'a>(request: &'r mut SetWatches2Request<'a>) -> [&'r mut Strings<'a>; 5] {
+    let SetWatches2Request { data, exist, child, persistent, recursive, .. } = request;
+    [data, exist, child, persistent, recursive]
+}
+
+fn read_set_watches(op: OpCode, body: &[u8]) -> Result<SetWatches2Request<'_>, DecodeError> {
+    let r = &mut Reader::unbounded(body);
+    if op == OpCode::SetWatches2 {
+        return SetWatches2Request::read(r);
+    }
+    let SetWatchesRequest { relative_zxid, data, exist, child } = SetWatchesRequest::read(r)?;
+    Ok(SetWatches2Request { relative_zxid, data, exist, child, persistent: Vec::new(), recursive: Vec::new() })
+}
 
 impl<W: WatchAccess> Reading<'_, W> {
     /// A successful response carries the error code 0 as its body. ACLs are checked when events fire, not here.
@@ -41,18 +106,17 @@ impl<W: WatchAccess> Reading<'_, W> {
     }
 
     /// Registers what a client had before it reconnected, and appends an event for each thing it missed.
-    pub(super) fn restore_watches(&self, op: OpCode, body: &[u8], out: &mut Vec<u8>) -> Result<(), DecodeError> {
-        let r = &mut Reader::unbounded(body);
-        let request = if op == OpCode::SetWatches2 {
-            SetWatches2Request::read(r)?
-        } else {
-            let SetWatchesRequest { relative_zxid, data, exist, child } = SetWatchesRequest::read(r)?;
-            SetWatches2Request { relative_zxid, data, exist, child, persistent: Vec::new(), recursive: Vec::new() }
-        };
-        let Reading { state, options, caller, watches, acl_memo, reads: _ } = self;
-        let may_read = |acl: Option<&[Acl]>, ids: &[Id]| acl_memo.allowed(options, acl, Perms::READ, ids);
-        watches.with(|table| watch::restore(&state.tree, table, caller, &request, &may_read, out));
+    pub(super) fn restore_watches(&self, op: OpCode, body: &[u8], out: &mut Vec<u8>) -> Result<(), Refusal> {
+        self.require_room(RESTORE_WORK * body.len())?;
+        self.spend(RESTORE_WORK * body.len());
+        self.restore(&read_set_watches(op, body)?, out);
         Ok(())
+    }
+
+    fn restore(&self, request: &SetWatches2Request, out: &mut Vec<u8>) {
+        let Reading { state, options, caller, watches, acl_memo, .. } = self;
+        let may_read = |acl: Option<&[Acl]>, ids: &[Id]| acl_memo.allowed(options, acl, Perms::READ, ids);
+        watches.with(|table| watch::restore(&state.tree, table, caller, request, &may_read, out));
     }
 }
 

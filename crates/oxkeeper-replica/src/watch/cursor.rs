@@ -26,7 +26,7 @@ impl WatchTable {
 
     /// In no particular order.
     pub fn watched_paths(&self, conn: ConnId) -> impl Iterator<Item = &str> {
-        self.open_connection(conn).into_iter().flat_map(|conn| conn.paths.iter()).map(|id| self.paths.text(*id))
+        self.open_connection(conn).into_iter().flat_map(|conn| conn.paths.iter()).map(|id| self.paths.text(id))
     }
 
     fn open_connection(&self, conn: ConnId) -> Option<&Conn> {

@@ -8,10 +8,11 @@
 //! - [`trigger`]: turns changes into events;
 //! - [`restore`](mod@restore): setWatches after a reconnect;
 //! - [`summary`], `cursor`: views for operators;
-//! - `paths`, `watchers`, `recursive`: compact data structures for the table.
+//! - `paths`, `path_set`, `watchers`, `recursive`: compact data structures for the table.
 
 mod cursor;
 mod kinds;
+mod path_set;
 mod paths;
 mod recursive;
 mod restore;

@@ -97,10 +97,6 @@ impl Paths {
     pub fn in_slot(&self, slot: usize) -> Option<PathId> {
         (self.entries.get(slot)?.length != FREE).then_some(PathId(slot as u32))
     }
-    /// All paths, in ID order.
-    pub fn ids(&self) -> impl Iterator<Item = PathId> + '_ {
-        (0..self.entries.len() as u32).map(PathId).filter(|id| self.entries[id.0 as usize].length != FREE)
-    }
 
     /// Adds a path, which must not be present.
     pub fn insert(&mut self, hash: PathHash, path: &str, word: Word) -> PathId {

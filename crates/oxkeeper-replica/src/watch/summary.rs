@@ -38,8 +38,7 @@ impl WatchTable {
                     };
                     modes.any(Modes::DATA)
                 };
-                let mut paths: Vec<_> =
-                    conn.paths.iter().filter(|path| is_data(path)).map(|&path| self.paths.text(path)).collect();
+                let mut paths: Vec<_> = conn.paths.iter().filter(is_data).map(|path| self.paths.text(path)).collect();
                 paths.sort_unstable();
                 (conn.session, conn.id, paths)
             })
@@ -51,21 +50,29 @@ impl WatchTable {
     /// The sessions that watch each path. Paths are sorted, and sessions are in registration order. Expensive with many
     /// watches.
     pub fn by_path(&self) -> Vec<(&str, Vec<SessionId>)> {
-        let session = |word: &Word| self.conns[word.slot().0 as usize].as_ref().map(|conn| conn.session);
-        let mut all = Vec::new();
-        for path in self.paths.ids() {
-            let word = self.paths.word(path);
-            let words: Vec<Word> = match word.as_list() {
-                Some(list) => self.lists[list as usize].iter().collect(),
-                None => vec![word],
-            };
-            let sessions: Vec<SessionId> =
-                words.iter().filter(|word| word.modes().any(Modes::DATA)).filter_map(session).collect();
-            if !sessions.is_empty() {
-                all.push((self.paths.text(path), sessions));
-            }
-        }
+        let mut all: Vec<_> =
+            (0..self.paths.slot_count()).filter_map(|slot| self.data_watchers_in_slot(slot)).collect();
         all.sort_unstable_by_key(|(path, _)| *path);
         all
+    }
+
+    /// One entry of [`WatchTable::by_path`]; see [`WatchTable::path_in_slot`].
+    pub fn data_watchers_in_slot(&self, slot: usize) -> Option<(&str, Vec<SessionId>)> {
+        let path = self.paths.in_slot(slot)?;
+        let session = |word: Word| {
+            let conn = self.conns[word.slot().0 as usize].as_ref();
+            conn.filter(|_| word.modes().any(Modes::DATA)).map(|conn| conn.session)
+        };
+        let word = self.paths.word(path);
+        let sessions: Vec<SessionId> = match word.as_list() {
+            Some(list) => self.lists[list as usize].iter().filter_map(session).collect(),
+            None => session(word).into_iter().collect(),
+        };
+        (!sessions.is_empty()).then(|| (self.paths.text(path), sessions))
+    }
+
+    /// The sessions of [`WatchTable::by_session`], in no particular order.
+    pub fn listed_sessions(&self) -> impl Iterator<Item = SessionId> {
+        self.conns.iter().flatten().filter(|conn| conn.is_listed).map(|conn| conn.session)
     }
 }

@@ -4,11 +4,12 @@
 //! closing. Either entry leads to the other in constant time.
 
 use super::kinds::{Modes, WatchKind, WatcherType};
-use super::paths::{PathId, Paths, spread};
+use super::path_set::PathSet;
+use super::paths::{PathId, Paths};
 use super::recursive::Recursive;
 use super::watchers::{Slot, Watchers, Word};
 use foldhash::fast::FixedState;
-use hashbrown::{HashMap, HashTable};
+use hashbrown::HashMap;
 use oxkeeper_types::{ConnId, Id, SessionId};
 use std::fmt;
 use std::sync::Arc;
@@ -37,7 +38,7 @@ pub(super) struct Conn {
     pub session: SessionId,
     /// Checked when an event is delivered, not when the watch is set.
     pub auth: Arc<[Id]>,
-    pub paths: HashTable<PathId>,
+    pub paths: PathSet,
     /// The number of paths watched in the data manager.
     pub data_paths: u32,
     /// Whether ZooKeeper's data manager would have an entry for this connection, which the watch reports show. An entry
@@ -67,16 +68,8 @@ impl Conn {
         counts.child = counts.child.wrapping_add_signed(change(Modes::CHILD));
         self.data_paths = self.data_paths.wrapping_add_signed(change(Modes::DATA) as i32);
         match (before == Modes::NONE, after == Modes::NONE) {
-            (true, false) => {
-                self.paths.insert_unique(spread(path.0), path, |path| spread(path.0));
-            }
-            (false, true) => {
-                let found = self.paths.find_entry(spread(path.0), |&other| other == path);
-                found.unwrap_or_else(|_| panic!("{:?} has no entry for {path:?}", self.id)).remove();
-                if self.paths.capacity() > 64 && self.paths.len() * 8 < self.paths.capacity() {
-                    self.paths.shrink_to(self.paths.len() * 2, |path| spread(path.0));
-                }
-            }
+            (true, false) => self.paths.insert(path),
+            (false, true) => self.paths.remove(path),
             _ => {}
         }
     }
@@ -124,7 +117,7 @@ impl WatchTable {
         });
         let before = self.slots.insert(conn, slot);
         assert_eq!(before, None, "{conn:?} of session {session} is opened twice");
-        let paths = HashTable::new();
+        let paths = PathSet::default();
         let new = Conn { id: conn, session, auth, paths, data_paths: 0, is_listed: false, seen: 0 };
         self.conns[slot.0 as usize] = Some(new);
     }
@@ -139,7 +132,7 @@ impl WatchTable {
     /// Removes a connection and all of its watches. Ignored if it is not open.
     pub fn close(&mut self, conn: ConnId) {
         let Some(slot) = self.slots.remove(&conn) else { return };
-        let mut paths: Vec<PathId> = std::mem::take(&mut self.conn(slot).paths).into_iter().collect();
+        let mut paths: Vec<PathId> = std::mem::take(&mut self.conn(slot).paths).iter().collect();
         // Memory order saves most cache misses.
         paths.sort_unstable_by_key(|path| path.0);
         for path in paths {
@@ -151,6 +144,24 @@ impl WatchTable {
         let gone = self.conns[slot.0 as usize].take();
         self.counts.listed -= gone.is_some_and(|gone| gone.is_listed) as usize;
         self.free_slots.push(slot);
+    }
+
+    /// Like [`WatchTable::close`] for a connection with at most `paths_max` watched paths. Otherwise it removes that many
+    /// and returns false.
+    pub fn close_within(&mut self, conn: ConnId, paths_max: usize) -> bool {
+        let is_large =
+            |slot: &Slot| self.conns[slot.0 as usize].as_ref().is_some_and(|conn| conn.paths.len() > paths_max);
+        let Some(slot) = self.slots.get(&conn).copied().filter(is_large) else {
+            self.close(conn);
+            return true;
+        };
+        let paths: Vec<PathId> = self.conn(slot).paths.iter().take(paths_max).collect();
+        for path in paths {
+            let before = self.modes(slot, path);
+            self.update_path(slot, path, before, Modes::NONE);
+            open_conn(&mut self.conns, slot).update_modes(path, before, Modes::NONE, &mut self.counts);
+        }
+        false
     }
 
     /// Registers a watch, idempotently. Returns false if the connection is not open, since a request may complete after

@@ -82,14 +82,14 @@ fn run(reporter: &Reporter, info: &ServerInfo, word: Word, mask: Option<i64>, ou
             writeln!(out, "Total watches:{}", summary.watches)
         }
         Word::Wchc => {
-            for (session, paths) in reporter.watches().by_session() {
+            for (session, paths) in reporter.watches_by_session() {
                 writeln!(out, "{session}")?;
                 paths.iter().try_for_each(|path| writeln!(out, "\t{path}"))?;
             }
             writeln!(out)
         }
         Word::Wchp => {
-            for (path, sessions) in reporter.watches().by_path() {
+            for (path, sessions) in reporter.watches_by_path() {
                 writeln!(out, "{path}")?;
                 sessions.iter().try_for_each(|session| writeln!(out, "\t{session}"))?;
             }

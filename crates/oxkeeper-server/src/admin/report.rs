@@ -23,6 +23,9 @@ use std::net::SocketAddr;
 /// How long to wait for the core, which responds between two batches.
 const CORE_TIMEOUT: Duration = Duration::from_secs(10);
 
+/// The nodes or watches that a report copies per acquisition of a lock.
+const SLICE_ITEMS: usize = 1000;
+
 /// The sources of all reports.
 pub struct Reporter {
     pub serving: Arc<ServerState>,
@@ -176,17 +179,59 @@ impl Reporter {
         }
     }
 
-    /// `None` during shutdown.
+    /// `None` during shutdown, or if the leader replaces the tree meanwhile.
     pub fn sessions(&self) -> Option<Sessions> {
         let core = self.core()?;
-        let state = self.serving.handover.read();
-        let owned = |owner| state.tree.ephemerals_of(owner).collect();
-        Some(Sessions {
-            core,
-            now: self.serving.clock.now(),
-            timeouts: state.tree.sessions().iter().collect(),
-            ephemerals: state.tree.sessions_with_ephemerals().map(|owner| (owner, owned(owner))).collect(),
-        })
+        let (view, timeouts, owners) = {
+            let tree = &self.serving.handover.read().tree;
+            let owners: Vec<_> = tree.sessions_with_ephemerals().map(|id| (id, tree.ephemerals_cursor(id))).collect();
+            (self.port.views.pin(tree), tree.sessions().iter().collect::<Vec<_>>(), owners)
+        };
+        let mut ephemerals = Vec::new();
+        for (owner, mut cursor) in owners {
+            let mut paths = Vec::with_capacity(cursor.remaining());
+            while cursor.remaining() > 0 {
+                self.serving.yield_to_waiters();
+                let state = self.serving.handover.read();
+                let tree = state.tree.view(view.id)?;
+                for node in std::iter::from_fn(|| tree.next(&mut cursor)).take(SLICE_ITEMS) {
+                    let mut path = String::new();
+                    tree.write_path(node, &mut path);
+                    paths.push(path);
+                }
+            }
+            ephemerals.push((owner, paths));
+        }
+        Some(Sessions { core, now: self.serving.clock.now(), timeouts: timeouts.into_iter().collect(), ephemerals })
+    }
+
+    /// Like [`WatchTable::by_path`], in slices. A watch that is set or fires meanwhile may or may not be listed.
+    pub(crate) fn watches_by_path(&self) -> Vec<(String, Vec<SessionId>)> {
+        let slots = self.watches().path_slot_count();
+        let (mut all, mut slot) = (Vec::new(), 0);
+        while slot < slots {
+            self.serving.yield_to_waiters();
+            all.reserve(SLICE_ITEMS);
+            let (table, mut items) = (self.watches(), 0);
+            while slot < slots && items < SLICE_ITEMS {
+                let entry = table.data_watchers_in_slot(slot);
+                (slot, items) = (slot + 1, items + entry.as_ref().map_or(1, |(_, sessions)| sessions.len()));
+                all.extend(entry.map(|(path, sessions)| (path.to_owned(), sessions)));
+            }
+        }
+        all.sort_unstable();
+        // A path that was watched anew may have moved to a later slot.
+        all.dedup_by(|later, earlier| later.0 == earlier.0);
+        all
+    }
+
+    /// The same for [`WatchTable::by_session`].
+    pub(crate) fn watches_by_session(&self) -> BTreeMap<SessionId, Vec<String>> {
+        let mut all: BTreeMap<_, _> = self.watches().listed_sessions().map(|session| (session, Vec::new())).collect();
+        for (path, sessions) in self.watches_by_path() {
+            sessions.into_iter().for_each(|session| all.entry(session).or_default().push(path.clone()));
+        }
+        all
     }
 
     /// `None` during shutdown.

@@ -9,6 +9,7 @@ use crate::util::clock::millis_between;
 use oxkeeper_proto::client::AuthRequest;
 use oxkeeper_proto::jute::Reader;
 use oxkeeper_replica::output::Mode;
+use oxkeeper_replica::read::ReadRequest;
 use oxkeeper_types::{OpCode, Xid};
 use std::net::IpAddr;
 
@@ -53,6 +54,12 @@ impl Connection {
             }
         }
         self.account_reads(port, tally, arrived, start);
+    }
+
+    pub(super) fn account_large_read(&self, port: &ClientPort, request: ReadRequest, (arrived, start): (u64, u64)) {
+        let mut tally = Tally::default();
+        tally.read(request.op, request.xid, request.body);
+        self.account_reads(port, &tally, arrived, start);
     }
 
     fn account_reads(&self, port: &ClientPort, tally: &Tally, arrived: u64, start: u64) {

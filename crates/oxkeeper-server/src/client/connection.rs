@@ -1,11 +1,12 @@
 //! The socket side of a client connection: buffering, back-pressure and teardown. Its protocol state is in `protocol`.
 //!
-//! Each turn ([`Connection::take_turn`]) repeats three steps: drain the outbox, process the requests that may proceed,
-//! write once. A request that must wait stays in `pending`, and reading pauses. A client that does not read its
+//! Each turn has three steps: drain the outbox, process the requests that may proceed, write once. Its work is bounded, so
+//! a busy connection delays the thread's others only briefly. A request that must wait stays in `pending`, and reading pauses. A client that does not read its
 //! responses is not served further, which bounds its buffers.
 
 use super::accept;
 use super::io_thread::{Buffers, READ_BYTES};
+use super::large_read::LargeRead;
 use super::port::ClientPort;
 #[doc(hidden)]
 pub use super::protocol::Phase;
@@ -45,9 +46,6 @@ pub enum Turn {
     Closed,
 }
 
-/// The maximum number of read-process-write rounds in one turn.
-const ROUNDS_MAX: usize = 8;
-
 pub struct Connection {
     pub(super) link: Arc<ConnectionHandle>,
     pub(super) sender: Sender,
@@ -65,7 +63,12 @@ pub struct Connection {
     readable: bool,
     /// The client has closed its side. No further event will come, so reading must continue to the end of the stream.
     pub(super) peer_closed: bool,
-    /// Processing stopped early because this round has produced enough output.
+    /// The work done in this turn, apart from its output.
+    pub(super) work: usize,
+    pub(super) large_read: LargeRead,
+    /// It is in one of its thread's queues, and gets no turn before that.
+    pub(super) is_queued: bool,
+    /// Processing stopped early because the turn is over.
     pub(super) interrupted: bool,
     /// Since when the next request has been waiting for the server's load to fall.
     pub(super) stalled_since: Option<Millis>,
@@ -105,6 +108,9 @@ impl Connection {
             is_settled,
             readable: false,
             peer_closed: false,
+            work: 0,
+            large_read: LargeRead::None,
+            is_queued: false,
             interrupted: false,
             stalled_since: None,
             blocked_since: None,
@@ -147,7 +153,10 @@ impl Connection {
     /// Processes the available input and output.
     pub(crate) fn run_turn(&mut self, port: &ClientPort, scratch: &mut Buffers) -> Turn {
         self.take_sender_back();
-        let turn = self.take_rounds(port, scratch);
+        let turn = match self.process(port, scratch) {
+            Turn::Open if self.sender.can_send_more() => Turn::Again,
+            turn => turn,
+        };
         if turn == Turn::Open && self.waits_for_core_only() {
             self.link.sender.lend(self.sender.lend());
             self.sender_is_lent = true;
@@ -167,56 +176,60 @@ impl Connection {
         waits && self.pending.is_empty() && self.sender.waiting() == 0 && !self.peer_closed
     }
 
-    fn take_rounds(&mut self, port: &ClientPort, scratch: &mut Buffers) -> Turn {
+    fn process(&mut self, port: &ClientPort, scratch: &mut Buffers) -> Turn {
         // The client may have resumed its session elsewhere, so the core must not replay this handshake.
         if self.peer_closed && self.protocol.phase() == Phase::Handshaking && is_held(port) {
             self.finish(port, End::Because("closed by the client while this server had no leader".into()));
         }
-        for _ in 0..ROUNDS_MAX {
-            if let Err(error) = self.sender.send_unsent() {
-                return self.on_write_error(&error);
-            }
-            if self.is_closing() {
-                let is_over = self.sender.waiting() == 0 || self.link.outbox.has_overflowed();
-                return if is_over { Turn::Closed } else { Turn::Open };
-            }
-            if self.sender.waiting() > OUTBOX_BYTES_HIGH && !self.link.outbox.is_urgent() {
-                // An event will come when the socket is writable.
-                return Turn::Open;
-            }
-            let mut out = std::mem::take(&mut scratch.write);
-            let drained = self.link.outbox.drain(&mut out);
-            let drained_overflowed = drained.overflowed;
-            self.interrupted = false;
-            let done = self
-                .absorb(port, drained)
-                .and_then(|()| self.take_pending(port, scratch, &mut out))
-                .and_then(|()| self.read_and_take(port, scratch, &mut out));
-            if let Err(end) = done {
-                self.finish(port, end);
-            }
-            // A client that is disconnected for not reading gets no more output.
-            if self.is_closing() && drained_overflowed {
-                out.clear();
-            }
-            let sent = self.sender.send(&mut out);
-            out.clear();
-            out.shrink_to(OUTBOX_BYTES_HIGH);
-            scratch.write = out;
-            match sent {
-                Err(error) => return self.on_write_error(&error),
-                Ok(()) if self.is_closing() && self.sender.waiting() == 0 => return Turn::Closed,
-                Ok(()) => {}
-            }
-            if self.stalled_since.is_some() {
-                return Turn::Stalled;
-            }
-            let has_more_work = self.interrupted || self.readable && self.may_read(port, &[]);
-            if !has_more_work {
-                return Turn::Open;
-            }
+        if let Err(error) = self.sender.send_unsent() {
+            return self.on_write_error(&error);
         }
-        Turn::Again
+        if self.is_closing() {
+            let is_over = self.sender.waiting() == 0 || self.link.outbox.has_overflowed();
+            return if is_over { Turn::Closed } else { Turn::Open };
+        }
+        if self.is_reading_in_slices() {
+            return self.advance_large_read(port, &mut scratch.large_reads).unwrap_or_else(|end| {
+                self.finish(port, end);
+                Turn::Again
+            });
+        }
+        if self.sender.waiting() > OUTBOX_BYTES_HIGH && !self.link.outbox.is_urgent() {
+            return Turn::Open;
+        }
+        let mut out = std::mem::take(&mut scratch.write);
+        let drained = self.link.outbox.drain(&mut out);
+        let drained_overflowed = drained.overflowed;
+        (self.work, self.interrupted) = (0, false);
+        let done = self
+            .absorb(port, drained)
+            .and_then(|()| self.take_pending(port, scratch, &mut out))
+            .and_then(|()| self.read_and_take(port, scratch, &mut out));
+        if let Err(end) = done {
+            self.finish(port, end);
+        }
+        // A client that is disconnected for not reading gets no more output.
+        if self.is_closing() && drained_overflowed {
+            out.clear();
+        }
+        let sent = self.sender.send(&mut out);
+        out.clear();
+        out.shrink_to(OUTBOX_BYTES_HIGH);
+        scratch.write = out;
+        match sent {
+            Err(error) => self.on_write_error(&error),
+            Ok(()) if self.is_closing() && self.sender.waiting() == 0 => Turn::Closed,
+            Ok(()) if self.stalled_since.is_some() && !self.sender.can_send_more() => Turn::Stalled,
+            Ok(()) if self.interrupted || self.is_reading_in_slices() || self.readable && self.may_read(port) => {
+                Turn::Again
+            }
+            Ok(()) => Turn::Open,
+        }
+    }
+
+    /// Each turn processes at least one request, whatever the limit.
+    pub(super) fn is_turn_over(&self, port: &ClientPort, out: &[u8]) -> bool {
+        self.work > 0 && self.work + out.len() >= port.turn_work_max || self.is_reading_in_slices()
     }
 
     fn on_write_error(&self, error: &io::Error) -> Turn {
@@ -290,7 +303,7 @@ impl Connection {
 
     /// Reads and processes input until the socket is empty or a request must wait.
     fn read_and_take(&mut self, port: &ClientPort, scratch: &mut Buffers, out: &mut Vec<u8>) -> Result<(), End> {
-        while self.readable && self.may_read(port, out) {
+        while self.readable && self.may_read(port) && !self.is_turn_over(port, out) {
             let read = (&*self.sender.socket).read(&mut scratch.read);
             if !self.is_settled {
                 self.settle(port, &read);
@@ -308,6 +321,7 @@ impl Connection {
                 Err(error) if error.kind() == ErrorKind::Interrupted => continue,
                 Err(error) => return Err(End::Because(format!("read failed: {error}"))),
             };
+            self.work += n;
             // A short read means that the socket is empty; more input will raise an event.
             self.readable = !self.sender.socket.is_emptied(n, READ_BYTES) || self.peer_closed;
             let read = std::mem::take(&mut scratch.read);
@@ -361,8 +375,8 @@ impl Connection {
         Ok(())
     }
 
-    /// Whether to read more. Reading pauses while responses pile up or a complete request is already waiting.
-    fn may_read(&self, port: &ClientPort, out: &[u8]) -> bool {
+    /// Whether to read more. Reading pauses while a complete request is already waiting.
+    fn may_read(&self, port: &ClientPort) -> bool {
         match self.protocol.phase() {
             Phase::Handshaking | Phase::Command | Phase::Closing => false,
             Phase::Fresh => true,
@@ -371,13 +385,13 @@ impl Connection {
                     .pending
                     .first_chunk::<4>()
                     .is_some_and(|w| self.pending.len() >= 4 + i32::from_be_bytes(*w).max(0) as usize);
-                !whole && out.len() < OUTBOX_BYTES_HIGH && !port.serving.is_stopping()
+                !whole && !port.serving.is_stopping()
             }
         }
     }
 
-    pub(super) fn submitted(&mut self, port: &ClientPort, request: InCore) {
-        self.sender.order.submitted(request);
+    pub(super) fn submitted(&mut self, port: &ClientPort, request: InCore, bytes: usize) {
+        self.sender.order.submitted_with_size(request, bytes);
         port.outstanding.fetch_add(1, Relaxed);
         self.link.figures.outstanding.store(self.sender.order.outstanding() as u32, Relaxed);
     }
@@ -396,6 +410,7 @@ impl Connection {
     pub(crate) fn tear_down(&mut self, port: &ClientPort, registry: &Registry, scratch: &mut Buffers) {
         self.take_sender_back();
         self.release_in_flight(port);
+        self.abandon_large_read(&mut scratch.large_reads);
         if !self.is_settled {
             bump(&port.metrics.io[self.link.thread].tls_settled, 1);
         }
@@ -412,8 +427,8 @@ impl Connection {
         }
         lock(&port.links).remove(&self.link.conn);
         lock(&port.admission).left(self.link.peer.ip());
-        if self.has_session() {
-            lock(&port.serving.watches).close(self.link.conn);
+        if self.has_session() && !port.close_watches(self.link.conn) {
+            scratch.unwatching.push(self.link.conn);
         }
         if self.known_to_core {
             scratch.submitted.push(CoreEvent::Input(Input::Disconnected { conn: self.link.conn }));

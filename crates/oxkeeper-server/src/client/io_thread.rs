@@ -1,13 +1,17 @@
-//! An I/O thread: an epoll loop over the connections that it owns. The first thread also polls the listeners.
+//! An I/O thread: an epoll loop over the connections that it owns. The first thread also polls the listeners, and does
+//! the work of other threads while it has CPU to spare ([`crate::shared::hosting`]).
 
 use super::accept::{ClientListener, TlsMode, listen};
 use super::connection::{Connection, Turn};
+use super::host::{GUESTS, Host};
+use super::large_read::LargeReads;
 use super::port::{ClientPort, Inbox};
 use crate::observability::metrics::bump;
 use crate::shared::core_queue::CoreEvent;
+use crate::shared::hosting::LoadMeter;
 use crate::util::lock::lock;
 use oxkeeper_machine::net::{Event, Poll, Protection, TcpStream};
-use oxkeeper_machine::sync::Arc;
+use oxkeeper_machine::sync::{Arc, Mutex};
 use oxkeeper_machine::time::Duration;
 use oxkeeper_replica::Input;
 use oxkeeper_types::address::{listener_text, socket_text};
@@ -15,6 +19,7 @@ use oxkeeper_types::arena::Arena;
 use oxkeeper_types::limits::TOUCH_DELAY_MS_MAX;
 use oxkeeper_types::{ConnId, Millis, SessionId};
 use slab::Slab;
+use std::collections::VecDeque;
 use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
 
@@ -35,6 +40,9 @@ const SLOT_BITS: u32 = 24;
 const SWEEP_INTERVAL: Millis = Millis(1000);
 /// The pause after an accept fails, usually for lack of file descriptors.
 const ACCEPT_PAUSE_MS: u64 = 100;
+/// The connections that one iteration accepts, and those that it closes after their clients. In a reconnect storm, the rest
+/// wait behind the established ones.
+const CHURN_MAX: usize = 16;
 /// The size of one read(2). Larger frames accumulate in the connection's buffer.
 pub const READ_BYTES: usize = 128 << 10;
 
@@ -42,6 +50,7 @@ pub const READ_BYTES: usize = 128 << 10;
 pub const SUBMITTED_BYTES_MAX: usize = 4 << 20;
 
 /// Per-thread buffers that each connection uses during its turn.
+#[derive(Default)]
 pub(crate) struct Buffers {
     pub read: Vec<u8>,
     pub write: Vec<u8>,
@@ -53,12 +62,16 @@ pub(crate) struct Buffers {
     pub touched: Vec<SessionId>,
     /// Packs the bodies of submitted requests.
     pub bodies: Arena,
+    pub large_reads: LargeReads,
+    /// Closed connections whose watches are removed in slices.
+    pub unwatching: Vec<ConnId>,
 }
 
 pub struct IoThread {
     port: Arc<ClientPort>,
     index: usize,
     poll: Poll,
+    events: Vec<Event>,
     listeners: Vec<ClientListener>,
     connections: Slab<Connection>,
     /// The number of connections created so far, from which the next ID's high bits derive.
@@ -66,6 +79,10 @@ pub struct IoThread {
     next_thread: usize,
     /// Connections with work left over from their last turn.
     again: Vec<ConnId>,
+    /// Connections that their clients have closed.
+    departed: VecDeque<ConnId>,
+    /// By listener: its backlog may not be empty.
+    acceptable: [bool; LISTENERS_MAX],
     /// Connections whose next request waits for the load to fall.
     stalled: Vec<ConnId>,
     scratch: Buffers,
@@ -86,24 +103,21 @@ impl IoThread {
         {
             poll.registry().register(listener, LISTENERS - at)?;
         }
-        let scratch = Buffers {
-            read: vec![0; READ_BYTES],
-            write: Vec::with_capacity(READ_BYTES),
-            submitted: Vec::new(),
-            submitted_bytes: 0,
-            touched: Vec::new(),
-            bodies: Arena::default(),
-        };
+        let scratch =
+            Buffers { read: vec![0; READ_BYTES], write: Vec::with_capacity(READ_BYTES), ..Buffers::default() };
         let (now, connections) = (port.serving.clock.monotonic(), Slab::new());
         Ok(IoThread {
             port,
             index,
             poll,
+            events: Vec::new(),
             listeners,
             connections,
             created: 0,
             next_thread: 0,
             again: Vec::new(),
+            departed: VecDeque::new(),
+            acceptable: [false; LISTENERS_MAX],
             stalled: Vec::new(),
             scratch,
             last_touch: now,
@@ -113,8 +127,11 @@ impl IoThread {
 
     /// How long to wait for events.
     fn poll_timeout(&self) -> Duration {
+        let has_work = !(self.again.is_empty() && self.departed.is_empty() && self.scratch.unwatching.is_empty())
+            || self.acceptable.contains(&true)
+            || self.events.len() >= EVENTS_MAX;
         let millis = match () {
-            () if !self.again.is_empty() || !self.port.io[self.index].may_sleep() => 0,
+            () if has_work || !self.port.io[self.index].may_sleep() => 0,
             () if !self.stalled.is_empty() => self.port.options.stall_time.0.clamp(1, 500) as u64,
             () if self.listeners.iter().any(|entry| entry.failed) => ACCEPT_PAUSE_MS,
             () if !self.scratch.touched.is_empty() => TOUCH_DELAY_MS_MAX as u64 / 2,
@@ -124,58 +141,137 @@ impl IoThread {
     }
 
     /// Runs until the server stops.
-    pub fn run(mut self) {
-        let mut events = Vec::new();
-        while !self.port.serving.is_stopping() {
-            match self.poll.poll(&mut events, self.poll_timeout()) {
-                Err(error) if error.kind() == ErrorKind::Interrupted => continue,
-                Err(error) => panic!("epoll failed: {error}"),
-                Ok(()) => {}
+    pub fn run(self) {
+        let (port, index) = (self.port.clone(), self.index);
+        let thread = Arc::new(Mutex::new(self));
+        let mut host = (index == 0).then(|| Host::open(port.core.clone(), port.io[0].waker.clone()));
+        let mut meter = LoadMeter::new();
+        while !port.serving.is_stopping() {
+            lock(&thread).run_once(host.as_mut());
+            if host.is_none()
+                && let Some(load_percent) = meter.sample()
+            {
+                port.core.hosting.visit(thread.clone(), load_percent);
             }
-            let again = std::mem::take(&mut self.again);
-            for event in &events {
-                match event.token {
-                    WAKER => {}
-                    token if token > LISTENERS - LISTENERS_MAX => self.accept(LISTENERS - token),
-                    slot => self.on_event(slot, event),
-                }
-            }
-            self.take_inbox();
-            self.serve_again(again);
-            let stalled = std::mem::take(&mut self.stalled);
-            self.serve_again(stalled);
-            for at in 0..self.listeners.len() {
-                if self.listeners[at].failed {
-                    self.accept(at);
-                }
-            }
-            let now = self.port.serving.clock.monotonic();
-            self.report_touched(now);
-            if now - self.last_sweep >= SWEEP_INTERVAL {
-                self.sweep(now);
-            }
-            self.port.core.put_and_work(&mut self.scratch.submitted);
-            self.scratch.submitted_bytes = 0;
         }
-        let ids: Vec<usize> = self.connections.iter().map(|(slot, _)| slot).collect();
-        for slot in ids {
-            self.close(slot);
+        drop(host);
+        let mut thread = lock(&thread);
+        let slots: Vec<usize> = thread.connections.iter().map(|(slot, _)| slot).collect();
+        slots.into_iter().for_each(|slot| thread.close(slot));
+    }
+
+    pub(super) fn poll(&self) -> &Poll {
+        &self.poll
+    }
+
+    fn run_once(&mut self, host: Option<&mut Host>) {
+        let timeout = self.poll_timeout().min(host.as_ref().map_or(Duration::MAX, |host| host.timeout()));
+        self.iterate(timeout, host);
+        self.submit();
+    }
+
+    /// One iteration on the host's thread. Returns the time until the next is due.
+    pub(super) fn run_as_guest(&mut self, events: &mut Vec<CoreEvent>) -> Duration {
+        self.iterate(Duration::ZERO, None);
+        events.append(&mut self.scratch.submitted);
+        self.scratch.submitted_bytes = 0;
+        self.poll_timeout()
+    }
+
+    fn iterate(&mut self, timeout: Duration, mut host: Option<&mut Host>) {
+        let mut events = std::mem::take(&mut self.events);
+        match self.poll.poll(&mut events, timeout) {
+            Err(error) if error.kind() != ErrorKind::Interrupted => panic!("epoll failed: {error}"),
+            _ => {}
+        }
+        let again = std::mem::take(&mut self.again);
+        for event in &events {
+            match event.token {
+                WAKER => {}
+                token if token > LISTENERS - LISTENERS_MAX => self.acceptable[LISTENERS - token] = true,
+                GUESTS.. => host.iter_mut().for_each(|host| host.on_event(event)),
+                slot => self.on_event(slot, event),
+            }
+        }
+        self.events = events;
+        if let Some(host) = host {
+            host.run(self.poll.registry(), &mut self.scratch.submitted);
+        }
+        self.take_inbox();
+        // Writes must not wait for the turns of busy connections.
+        if !again.is_empty() {
+            self.submit();
+        }
+        self.serve_queued(again);
+        let stalled = std::mem::take(&mut self.stalled);
+        self.serve_again(stalled);
+        self.handle_churn();
+        while let Some(conn) = self.scratch.large_reads.next() {
+            self.serve_again([conn]);
+        }
+        let now = self.port.serving.clock.monotonic();
+        self.report_touched(now);
+        if now - self.last_sweep >= SWEEP_INTERVAL {
+            self.sweep(now);
+        }
+    }
+
+    fn submit(&mut self) {
+        match self.scratch.submitted.is_empty() {
+            // A hosted link may have queued packets.
+            true if self.index == 0 => self.port.core.help(),
+            _ => self.port.core.put_and_work(&mut self.scratch.submitted),
+        }
+        self.scratch.submitted_bytes = 0;
+    }
+
+    /// Closes and accepts a few connections. Closing comes first, because it makes room under the connection limits.
+    fn handle_churn(&mut self) {
+        let departed: Vec<ConnId> = self.departed.drain(..self.departed.len().min(CHURN_MAX)).collect();
+        self.serve_queued(departed);
+        if let Some(&conn) = self.scratch.unwatching.last() {
+            self.port.serving.yield_to_waiters();
+            self.scratch.unwatching.pop_if(|_| self.port.close_watches(conn));
+        }
+        for at in 0..self.listeners.len() {
+            if (self.acceptable[at] || self.listeners[at].failed) && self.departed.is_empty() {
+                self.accept(at);
+            }
         }
     }
 
     fn on_event(&mut self, slot: usize, event: &Event) {
         let Some(connection) = self.connections.get_mut(slot) else { return };
         connection.on_event(event.readable, event.closed);
+        if event.closed && !std::mem::replace(&mut connection.is_queued, true) {
+            self.departed.push_back(connection.id());
+        }
         self.serve(slot);
     }
 
+    /// Gives a connection its turn, unless it is already waiting for one.
     fn serve(&mut self, slot: usize) {
         let connection = &mut self.connections[slot];
+        if connection.is_queued {
+            return;
+        }
         match connection.run_turn(&self.port, &mut self.scratch) {
             Turn::Open => {}
-            Turn::Again => self.again.push(connection.id()),
+            Turn::Again => {
+                connection.is_queued = true;
+                self.again.push(connection.id());
+            }
             Turn::Stalled => self.stalled.push(connection.id()),
             Turn::Closed => self.close(slot),
+        }
+    }
+
+    fn serve_queued(&mut self, conns: Vec<ConnId>) {
+        for conn in conns {
+            if let Some(slot) = self.slot_of(conn) {
+                self.connections[slot].is_queued = false;
+                self.serve(slot);
+            }
         }
     }
 
@@ -185,7 +281,7 @@ impl IoThread {
         self.connections.get(slot).filter(|connection| connection.id() == conn).map(|_| slot)
     }
 
-    fn serve_again(&mut self, conns: Vec<ConnId>) {
+    fn serve_again(&mut self, conns: impl IntoIterator<Item = ConnId>) {
         for conn in conns {
             if let Some(slot) = self.slot_of(conn) {
                 self.serve(slot);
@@ -238,7 +334,8 @@ impl IoThread {
 
     fn accept(&mut self, at: usize) {
         let failed_before = std::mem::take(&mut self.listeners[at].failed);
-        loop {
+        self.acceptable[at] = false;
+        for _ in 0..CHURN_MAX {
             let Some(listener) = &self.listeners[at].listener else { return self.rebind(!failed_before) };
             match listener.accept() {
                 Ok((socket, peer)) => {
@@ -272,6 +369,7 @@ impl IoThread {
                 }
             }
         }
+        self.acceptable[at] = true;
     }
 
     /// Wraps the socket in TLS if `mode` requires it. `None` refuses the connection before the cost of a handshake.

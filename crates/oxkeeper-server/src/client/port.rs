@@ -10,8 +10,9 @@ use crate::observability::path_stats::PathStats;
 use crate::peer::address::resolve;
 use crate::shared::connection::handle::{ConnectionHandle, Notice};
 use crate::shared::core_queue::CoreQueue;
-use crate::shared::options::ClientPortOptions;
+use crate::shared::options::{ClientPortOptions, SLICE_BYTES};
 use crate::shared::server_state::ServerState;
+use crate::shared::views::Views;
 use crate::util::lock::lock;
 use hashbrown::HashMap;
 use oxkeeper_machine::net::{TcpStream, Waker};
@@ -106,6 +107,9 @@ pub struct ClientPort {
     pub(crate) sasl_workers: Workers,
     pub throttle: Mutex<Gate>,
     pub(crate) path_stats: OnceLock<Arc<PathStats>>,
+    pub(crate) views: Views,
+    /// The work that a connection may do before the others get their turn; see [`oxkeeper_replica::read`].
+    pub(crate) turn_work_max: usize,
     /// The admin thread's queue.
     pub admin: Sender<Command>,
     unread: Mutex<Unread>,
@@ -136,6 +140,8 @@ impl ClientPort {
             io,
             address: Mutex::default(),
             path_stats: OnceLock::new(),
+            views: Views::default(),
+            turn_work_max: SLICE_BYTES,
             admission: Mutex::default(),
             sasl: None,
             sasl_workers: Workers::default(),
@@ -153,6 +159,12 @@ impl ClientPort {
         let mut admission = lock(&self.admission);
         self.descriptors.check(admission.total)?;
         admission.enter(client, self.options.connections_max, self.options.connections_per_address_max)
+    }
+
+    /// Removes one slice of a closed connection's watches. Returns whether they are all gone.
+    pub(crate) fn close_watches(&self, conn: ConnId) -> bool {
+        const WATCH_WORK: usize = 256;
+        lock(&self.serving.watches).close_within(conn, self.turn_work_max.div_ceil(WATCH_WORK))
     }
 
     pub fn address(&self) -> Option<SocketAddr> {

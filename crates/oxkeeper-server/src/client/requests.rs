@@ -3,12 +3,12 @@
 use super::accounting::Tally;
 use super::connection::Connection;
 use super::io_thread::{Buffers, SUBMITTED_BYTES_MAX};
+use super::large_read::LargeRead;
 use super::port::{ClientPort, Command};
 use super::protocol::{Action, Message, ProtocolError, Request, write_status};
 use crate::observability::metrics::bump;
 use crate::shared::connection::order::{Class, InCore};
 use crate::shared::core_queue::CoreEvent;
-use crate::shared::server_state::LockedWatches;
 use crate::shared::state::SharedState;
 use crate::util::clock::to_millis;
 use crate::util::lock::lock;
@@ -18,10 +18,12 @@ use oxkeeper_proto::client::ConnectRequest;
 use oxkeeper_proto::frame::FourLetterWord;
 use oxkeeper_replica::namespaces::Namespaces;
 use oxkeeper_replica::output::Mode;
-use oxkeeper_replica::state::Caller;
+use oxkeeper_replica::read::{ReadDone, ReadRequest};
 use oxkeeper_replica::{Input, State, Submitted};
-use oxkeeper_types::limits::OUTBOX_BYTES_HIGH;
 use oxkeeper_types::{ErrorCode, Millis, OpCode, SessionId, Xid, Zxid};
+
+/// The work of any request, apart from its bytes; see [`oxkeeper_replica::read`].
+const REQUEST_WORK: usize = 256;
 
 /// Why a connection accepts no more requests. Its buffered output is still sent.
 #[derive(Debug)]
@@ -69,11 +71,11 @@ impl Connection {
         let mut reading = Reading::default();
         let (mut consumed, submitted_before) = (0, scratch.submitted.len());
         let result = loop {
-            if out.len() > OUTBOX_BYTES_HIGH && self.protocol.accepts_input() {
-                self.interrupted = true;
+            if consumed == bytes.len() {
                 break Ok(());
             }
-            if consumed == bytes.len() {
+            if consumed > 0 && self.is_turn_over(port, out) && self.protocol.accepts_input() {
+                self.interrupted = true;
                 break Ok(());
             }
             let saturated = port.outstanding.load(Relaxed) > port.options.outstanding_max;
@@ -91,6 +93,7 @@ impl Connection {
             match done {
                 Ok(true) => {
                     consumed += length;
+                    self.work += REQUEST_WORK;
                     reading.tally.taken += 1;
                 }
                 Ok(false) => break Ok(()),
@@ -144,7 +147,7 @@ impl Connection {
         bump(&metrics.requests.resume_requests, u64::from(request.session != SessionId::NONE));
         self.known_to_core = true;
         let op = OpCode::CreateSession.number();
-        self.submitted(port, InCore { xid: Xid(0), op, since: now, large_bytes: 0 });
+        self.submitted(port, InCore { xid: Xid(0), op, since: now, large_bytes: 0 }, 0);
         scratch.submitted.push(CoreEvent::Opened(self.link.clone(), request));
         Ok(())
     }
@@ -168,7 +171,7 @@ impl Connection {
         }
         let action = self.protocol.dispatch(&request, &port.serving.options.auth, out);
         match action.map_err(|error| self.reject(port, &error))? {
-            Action::Read(op) => self.read(port, op, request, reading, out),
+            Action::Read(op) => self.read(port, scratch, (op, request), reading, out),
             Action::Submit(op) => {
                 if port.serving.options.eager_acl_check && self.may_respond_locally() {
                     if !self.lock_state(port, reading, out)? {
@@ -260,34 +263,49 @@ impl Connection {
     fn read<'s>(
         &mut self,
         port: &'s ClientPort,
-        op: OpCode,
-        request: Request<'s>,
+        scratch: &mut Buffers,
+        (op, Request { xid, body, .. }): (OpCode, Request<'s>),
         reading: &mut Reading<'s>,
         out: &mut Vec<u8>,
     ) -> Result<bool, End> {
-        let Request { xid, body, .. } = request;
         if !self.lock_state(port, reading, out)? {
             return Ok(false);
         }
-        let tree_state = reading.state.as_ref().expect("taken above");
-        let metrics = &port.metrics.io[self.link.thread];
-        let namespaces = reading.namespaces.get_or_insert_with(|| lock(&metrics.reads));
-        let caller = Caller { conn: self.link.conn, session: self.protocol.session(), auth: self.protocol.ids() };
-        let watches = LockedWatches(&port.serving.watches);
-        let start = out.len();
-        let done = tree_state.read(&port.serving.options, &caller, &watches, namespaces, xid, op, body, out);
+        let state = reading.state.as_ref().expect("taken above");
+        let namespaces = reading.namespaces.get_or_insert_with(|| lock(&port.metrics.io[self.link.thread].reads));
+        let (request, start) = (ReadRequest { xid, op, body }, out.len());
+        let served = match self.large_read {
+            LargeRead::Waiting => None,
+            _ => self.with_read_context(port, namespaces, |context| state.read_within(context, request, out)),
+        };
+        let Some((done, work)) = served else {
+            return Ok(self.begin_large_read(port, &mut scratch.large_reads, (state, namespaces), request));
+        };
+        self.work += work;
+        reading.tally.read(op, xid, body);
+        self.record_read(port, request, done, state.tree.last_processed(), out.len() - start);
+        Ok(true)
+    }
+
+    #[inline]
+    pub(super) fn record_read(
+        &self,
+        port: &ClientPort,
+        request: ReadRequest,
+        done: ReadDone,
+        zxid: Zxid,
+        bytes: usize,
+    ) {
+        let ReadRequest { xid, op, body } = request;
         if let Some(why) = done.malformed {
             tracing::info!("session {}: {} cannot be decoded: {why}", self.protocol.session(), op.name());
         }
-        let zxid = tree_state.tree.last_processed();
         self.link.figures.last_zxid.store(zxid.0, Relaxed);
-        reading.tally.read(op, xid, body);
         if let Some(stats) = port.path_stats.get() {
             stats.record(op, body);
         }
-        metrics.responded(out.len() - start);
+        port.metrics.io[self.link.thread].responded(bytes);
         self.link.figures.answers(op.number(), xid.0);
-        Ok(true)
     }
 
     /// Submits a request to the core, subject to the server's limits. Returns false if it must wait.
@@ -329,7 +347,7 @@ impl Connection {
         }
         self.stalled_since = None;
         let large_bytes = self.admit_large(port, frame_bytes)?;
-        self.submitted(port, InCore { xid, op: op.number(), since: now, large_bytes });
+        self.submitted(port, InCore { xid, op: op.number(), since: now, large_bytes }, frame_bytes);
         if let Some(stats) = port.path_stats.get() {
             stats.record(op, body);
         }

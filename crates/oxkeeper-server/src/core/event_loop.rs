@@ -263,6 +263,7 @@ impl<R: CoreReplica + 'static> EventLoop<R> {
     fn apply(&mut self) {
         let serving = self.share.serving.clone();
         let mut state = serving.handover.write();
+        self.share.port.views.preserve(&mut state.tree);
         let mut watches = lock(&serving.watches);
         let locked = serving.clock.moment();
         let now = locked.now;
@@ -392,6 +393,9 @@ impl<R: CoreReplica + 'static> Core for EventLoop<R> {
         let is_last = self.step_all(events);
         while self.replica.has_committed() && !self.share.queue.supervisor.is_halted() {
             self.apply();
+            if self.replica.has_committed() {
+                self.share.serving.yield_to_waiters();
+            }
         }
         if self.share.queue.supervisor.is_halted() {
             return true;

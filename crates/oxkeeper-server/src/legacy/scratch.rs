@@ -26,7 +26,7 @@ impl Scratch {
             submitted: take(&mut self.submitted),
             submitted_bytes: self.submitted_bytes,
             touched: take(&mut self.touched),
-            bodies: Default::default(),
+            ..Buffers::default()
         };
         let result = run(&mut buffers);
         let Buffers { read, write, submitted, submitted_bytes, touched, .. } = buffers;
@@ -46,5 +46,6 @@ impl Connection {
     #[deprecated(note = "start a whole server")]
     pub fn end(&mut self, port: &ClientPort, registry: &Registry, scratch: &mut Scratch) {
         scratch.lend(|buffers| self.tear_down(port, registry, buffers));
+        while !port.close_watches(self.id()) {}
     }
 }

@@ -1,8 +1,9 @@
 //! The receiving half of a quorum connection: decodes packets from the socket into the core's queue.
 //!
-//! Normally the link's reader thread blocks on the socket and submits all complete packets of a read together. It stops
-//! reading while the core's queue is full. On the link to the leader, an I/O thread that is about to serve reads does
-//! the same without blocking, so that earlier commits are queued even if the reader thread is late.
+//! The link's reader thread blocks on the socket and submits all complete packets of a read together. It stops reading while
+//! the core's queue is full. Once the link is synchronised, it leaves the reading to the first I/O thread whenever that has room
+//! ([`crate::shared::hosting`]). On the link to the leader, an I/O thread that is about to serve reads also drains the socket,
+//! so that earlier commits are queued even if its usual reader is late.
 
 use super::auth::log_accepted;
 use super::handshake::Handshake;
@@ -10,9 +11,10 @@ use super::link::{PeerLink, Side};
 use super::shared::PeerShared;
 use super::snapshot_receiver::SnapshotReceiver;
 use crate::shared::core_queue::{CoreEvent, Inlet, to_core};
+use crate::shared::hosting::{Guest, LoadMeter};
 use crate::util::lock::lock;
 use bytes::{Buf, Bytes, BytesMut};
-use oxkeeper_machine::net::TcpStream;
+use oxkeeper_machine::net::{Protection, Registry, TcpStream};
 use oxkeeper_machine::sync::atomic::AtomicBool;
 use oxkeeper_machine::sync::atomic::Ordering::{Acquire, Release};
 use oxkeeper_machine::sync::{Arc, Mutex};
@@ -21,11 +23,13 @@ use oxkeeper_proto::quorum::{Packet, PacketRead, PacketReader};
 use oxkeeper_zab::Input;
 use std::io::{self, ErrorKind};
 
-/// The read buffer grows between these sizes whenever a read fills it, so that a batch arrives in one piece.
+/// Packets are slices of the receive buffer. It is renewed when less than the minimum is left, with a size that grows between
+/// the other two whenever a read fills it, so that a batch arrives in one piece.
 const READ_BYTES_MIN: usize = 16 << 10;
-const READ_BYTES_MAX: usize = 256 << 10;
-/// Small reads share one allocation of this size.
 const BUFFER_BYTES_MIN: usize = 64 << 10;
+const BUFFER_BYTES_MAX: usize = 512 << 10;
+/// How often a hosted link is read without an event.
+const HOSTED_INTERVAL: Duration = Duration::from_secs(60);
 /// The polling interval while the disk's backlog is full.
 const DISK_PAUSE: Duration = Duration::from_millis(5);
 /// The offset of a packet's data length, after the type and the zxid.
@@ -48,11 +52,28 @@ impl Intake {
 
     /// For the reader thread: reads until the link ends, and returns the reason.
     pub fn read_all(&self) -> String {
+        self.read_until_end(|_| {})
+    }
+
+    /// Like [`Intake::read_all`], but lets the host read when it can.
+    pub(super) fn read_or_visit(self: &Arc<Intake>) -> String {
+        // Decryption is worth a thread, and buffers input for which no event comes.
+        let is_plain = self.link.socket.protection() == Protection::None;
+        self.read_until_end(|load_percent| {
+            if is_plain && lock(&self.decoder).is_steady() {
+                self.shared.core.hosting.visit(self.clone(), load_percent);
+            }
+        })
+    }
+
+    fn read_until_end(&self, on_load: impl Fn(u32)) -> String {
+        let mut meter = LoadMeter::new();
         let is_sole_reader = self.link.side == Side::Leader;
         if is_sole_reader && let Err(error) = self.authenticate() {
             return error.to_string();
         }
         loop {
+            meter.sample().into_iter().for_each(&on_load);
             self.wait_for_the_disk();
             // On a learner, I/O threads read this socket too, so wait without holding the lock.
             if !is_sole_reader
@@ -102,6 +123,30 @@ impl Intake {
     }
 }
 
+impl Guest for Intake {
+    fn register(&self, registry: &Registry, token: usize) -> io::Result<()> {
+        registry.register(&self.link.socket, token)
+    }
+
+    fn deregister(&self, registry: &Registry) -> io::Result<()> {
+        registry.deregister(&self.link.socket)
+    }
+
+    /// The reader thread handles errors, back-pressure and snapshots.
+    fn run(&self, is_closed: bool, _: &mut Vec<CoreEvent>) -> Option<Duration> {
+        let mut decoder = lock(&self.decoder);
+        if is_closed || !decoder.is_steady() || self.shared.server.history.backlog.is_full() {
+            return None;
+        }
+        if self.take(&mut decoder, false).is_err() {
+            // Otherwise the reader thread would wait for more input before it reports the error.
+            self.link.shut_down();
+            return None;
+        }
+        decoder.is_steady().then_some(if decoder.was_filled { Duration::ZERO } else { HOSTED_INTERVAL })
+    }
+}
+
 impl Inlet for Intake {
     /// Never blocks on the socket. An incomplete packet does not count as arrived.
     fn take_arrived(&self) -> bool {
@@ -129,7 +174,12 @@ impl Inlet for Intake {
 /// Decodes the byte stream into packets and snapshots.
 #[derive(Default)]
 struct FrameDecoder {
-    chunk: Vec<u8>,
+    /// The size of the next receive buffer.
+    buffer_bytes: usize,
+    /// The last read may have left input in the socket.
+    was_filled: bool,
+    /// A PING has arrived, so the handshake is over.
+    has_pinged: bool,
     reader: PacketReader,
     /// Input that has not been decoded yet.
     buffer: BytesMut,
@@ -146,26 +196,34 @@ struct FrameDecoder {
 
 impl FrameDecoder {
     fn take(&mut self, shared: &PeerShared, link: &PeerLink, waits: bool) -> Result<usize, String> {
-        let mut chunk = std::mem::take(&mut self.chunk);
-        chunk.resize(chunk.len().max(READ_BYTES_MIN), 0);
-        let taken = match link.socket.receive(&mut chunk[..], waits) {
+        if self.buffer.capacity() - self.buffer.len() < READ_BYTES_MIN {
+            let missing = self.wanted.saturating_sub(self.buffer.len()).min(shared.options.packet_bytes_max);
+            self.buffer.reserve(self.buffer_bytes.max(BUFFER_BYTES_MIN).max(missing + READ_BYTES_MIN));
+        }
+        let room = (self.buffer.capacity() - self.buffer.len()).min(BUFFER_BYTES_MAX);
+        self.was_filled = false;
+        match link.socket.receive_into(&mut self.buffer, room, waits) {
             Ok(0) => Err("closed by the peer".into()),
             Ok(n) => {
-                let decoded =
-                    self.decode(shared, link, &chunk[..n]).and_then(|()| self.update_timeout(shared, &link.socket));
+                let decoded = self.decode(shared, link).and_then(|()| self.update_timeout(shared, &link.socket));
                 shared.core.leave_when_room(&mut self.events);
-                if n == chunk.len() {
-                    chunk.resize((4 * n).min(READ_BYTES_MAX), 0);
-                }
+                self.was_filled = !link.socket.is_emptied(n, room);
+                self.buffer_bytes = self.buffer_bytes.max(4 * n).min(BUFFER_BYTES_MAX);
                 decoded.map(|()| n)
             }
-            Err(error) if error.kind() == ErrorKind::Interrupted => Ok(0),
+            Err(error) if error.kind() == ErrorKind::Interrupted => {
+                self.was_filled = true;
+                Ok(0)
+            }
             // Another thread has read the input.
             Err(error) if error.kind() == ErrorKind::WouldBlock && !waits => Ok(0),
             Err(error) => Err(self.describe_error(shared, &error)),
-        };
-        self.chunk = chunk;
-        taken
+        }
+    }
+
+    /// Whether only ordinary packets are expected.
+    fn is_steady(&self) -> bool {
+        self.has_pinged && self.snapshot.is_none() && self.ended.is_none()
     }
 
     /// Describes a read error.
@@ -188,29 +246,23 @@ impl FrameDecoder {
         result.map_err(|error| format!("cannot set the read timeout: {error}"))
     }
 
-    fn decode(&mut self, shared: &PeerShared, link: &PeerLink, mut bytes: &[u8]) -> Result<(), String> {
-        if self.snapshot.is_some() {
-            bytes = &bytes[self.take_snapshot(shared, link, bytes)?..];
-        }
-        if self.buffer.capacity() - self.buffer.len() < bytes.len() {
-            self.buffer.reserve(bytes.len().max(BUFFER_BYTES_MIN));
-        }
-        self.buffer.extend_from_slice(bytes);
+    fn decode(&mut self, shared: &PeerShared, link: &PeerLink) -> Result<(), String> {
         while self.buffer.len() >= self.wanted.max(1) {
             let stream = self.buffer.split().freeze();
-            let consumed = self.take_packets(shared, link, &stream)?;
-            let mut rest = &stream[consumed..];
-            if self.snapshot.is_some() {
-                // The snapshot bypasses the buffer, which must stay small.
-                shared.core.leave_when_room(&mut self.events);
-                rest = &rest[self.take_snapshot(shared, link, rest)?..];
-                self.buffer.extend_from_slice(rest);
-                self.wanted = 0;
-                continue;
-            }
+            let consumed = match self.snapshot {
+                Some(_) => self.take_snapshot(shared, link, &stream)?,
+                None => self.take_packets(shared, link, &stream)?,
+            };
+            let rest = &stream[consumed..];
             self.buffer.extend_from_slice(rest);
-            self.wanted = wanted(rest);
-            return Ok(());
+            if self.snapshot.is_some() {
+                shared.core.leave_when_room(&mut self.events);
+            }
+            // After an incomplete packet, nothing more can be decoded.
+            self.wanted = if self.snapshot.is_some() { 0 } else { wanted(rest) };
+            if consumed == 0 {
+                break;
+            }
         }
         Ok(())
     }
@@ -227,6 +279,7 @@ impl FrameDecoder {
                     shared.check_handshake(link, &packet, &rest[..consumed])?;
                     rest.advance(consumed);
                     link.stats.on_receive(&packet);
+                    self.has_pinged |= matches!(packet, Packet::Ping { .. });
                     let snap = match packet {
                         Packet::Snap { zxid } if link.side != Side::Leader => Some(zxid),
                         _ => None,

@@ -4,6 +4,7 @@
 //! snapshot, goes to the writer thread ([`super::link_threads`]). The connection is closed when more than
 //! [`LINK_BYTES_MAX`] is queued, or earlier for a learner that lags behind the quorum.
 
+use super::batch::Batch;
 use super::link_stats::LinkStats;
 use crate::observability::metrics::SummaryView;
 use crate::observability::metrics::send_queue::SendQueueMetrics;
@@ -18,7 +19,6 @@ use oxkeeper_types::history::MemberStatus;
 use oxkeeper_types::limits::LINK_BYTES_MAX;
 use oxkeeper_zab::{LinkEnd, LinkId};
 use std::collections::VecDeque;
-use std::io::{self, ErrorKind};
 use std::net::{Shutdown, SocketAddr};
 
 /// Queued buffers are coalesced up to this size.
@@ -55,7 +55,7 @@ pub struct PeerLink {
 #[derive(Default)]
 struct Queue {
     /// Encoded by the core since the last flush.
-    fresh: Vec<u8>,
+    fresh: Batch,
     /// For the writer thread.
     items: VecDeque<Item>,
     /// Bytes in `items` and in the buffer being written.
@@ -141,7 +141,7 @@ impl PeerLink {
             Packet::Commit { .. } | Packet::CommitAndActivate { .. } => drop(queue.uncommitted.pop_front()),
             _ => {}
         }
-        packet.write(&mut queue.fresh);
+        queue.fresh.push(packet);
         queue.metrics.packet_added();
     }
 
@@ -149,7 +149,7 @@ impl PeerLink {
     pub(super) fn put_handshake(&self, packet: &Packet, status: &MemberStatus) {
         self.stats.on_send(packet);
         let mut queue = lock(&self.queue);
-        oxkeeper_proto::status::write_handshake(packet, status, &mut queue.fresh);
+        oxkeeper_proto::status::write_handshake(packet, status, queue.fresh.encoded());
         queue.metrics.packet_added();
     }
 
@@ -165,7 +165,7 @@ impl PeerLink {
     /// Queues a snapshot after the packets added so far. `generation` is the image's history generation.
     pub fn put_image(&self, image: ImageId, generation: u64) {
         let mut queue = lock(&self.queue);
-        queue.defer_fresh();
+        queue.defer_fresh(0);
         queue.items.push_back(Item::Image { image, generation });
         drop(queue);
         self.wake.notify_one();
@@ -186,15 +186,15 @@ impl PeerLink {
             queue.fresh.clear();
             return;
         }
+        let mut sent = 0;
         if queue.items.is_empty() && !queue.writing {
-            match send_now(&self.socket, &queue.fresh) {
+            match queue.fresh.send_now(&self.socket) {
                 Ok(n) if n == queue.fresh.len() => {
                     queue.metrics.sent_directly();
                     queue.fresh.clear();
-                    queue.fresh.shrink_to(COALESCED_BYTES_MAX);
                     return;
                 }
-                Ok(n) => drop(queue.fresh.drain(..n)),
+                Ok(n) => sent = n,
                 // The lost bytes leave a gap in the stream, so the link must end. The reader would not notice a
                 // resource shortage, or that only this direction is closed.
                 Err(error) => {
@@ -205,7 +205,7 @@ impl PeerLink {
                 }
             }
         }
-        queue.defer_fresh();
+        queue.defer_fresh(sent);
         let (waiting, max) = (queue.waiting, queue.limit(self.side));
         drop(queue);
         if waiting > max {
@@ -316,33 +316,19 @@ impl Queue {
         live + self.allowance + self.image_taken
     }
 
-    fn defer_fresh(&mut self) {
+    /// Leaves the batch, apart from its first `sent` bytes, to the writer thread.
+    fn defer_fresh(&mut self, sent: usize) {
         if self.fresh.is_empty() {
             return;
         }
-        self.waiting += self.fresh.len();
-        self.metrics.deferred(self.fresh.len());
+        let mut rest = self.fresh.take_after(sent);
+        self.waiting += rest.len();
+        self.metrics.deferred(rest.len());
         match self.items.back_mut() {
-            Some(Item::Bytes(last)) if last.len() + self.fresh.len() <= COALESCED_BYTES_MAX => {
-                last.append(&mut self.fresh)
-            }
-            _ => self.items.push_back(Item::Bytes(std::mem::take(&mut self.fresh))),
+            Some(Item::Bytes(last)) if last.len() + rest.len() <= COALESCED_BYTES_MAX => last.append(&mut rest),
+            _ => self.items.push_back(Item::Bytes(rest)),
         }
     }
-}
-
-/// Writes until done or until the socket would block.
-fn send_now(socket: &TcpStream, bytes: &[u8]) -> io::Result<usize> {
-    let mut sent = 0;
-    while sent < bytes.len() {
-        match socket.send_now(&bytes[sent..]) {
-            Ok(n) => sent += n,
-            Err(error) if error.kind() == ErrorKind::WouldBlock => break,
-            Err(error) if error.kind() == ErrorKind::Interrupted => {}
-            Err(error) => return Err(error),
-        }
-    }
-    Ok(sent)
 }
 
 #[cfg(test)]
@@ -351,7 +337,7 @@ mod tests {
     use oxkeeper_machine::time::Duration;
     use oxkeeper_tree::{Tree, TreeOptions};
     use oxkeeper_types::Zxid;
-    use std::io::Read;
+    use std::io::{ErrorKind, Read};
     use std::net::TcpListener;
 
     /// A link without its threads, and its peer.

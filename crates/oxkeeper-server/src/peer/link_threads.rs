@@ -47,7 +47,7 @@ pub fn start(
     };
     let reader = {
         let (shared, link) = (shared.clone(), link.clone());
-        let read = move || finish(&shared, &link, &intake.read_all());
+        let read = move || finish(&shared, &link, &intake.read_or_visit());
         supervisor.spawn(format!("link-{}-in", id.0), read)
     };
     if let Err(error) = writer.and(reader) {
@@ -107,6 +107,7 @@ fn write_image(shared: &PeerShared, link: &PeerLink, image: ImageId, generation:
     let (mut piece, mut progress, mut sent) = (Vec::with_capacity(2 * piece_bytes), ImageProgress::More, 0);
     while progress != ImageProgress::Done {
         piece.clear();
+        server.handover.raw_lock().yield_to_waiters();
         {
             let state = server.handover.read();
             if server.history.generation() != generation || !state.tree.has_image(image) {

@@ -23,6 +23,7 @@
 //!
 //! [`outputs::Peers`] executes the replica's outputs. Decisions about votes, epochs and history are made elsewhere.
 
+mod batch;
 mod digest_audit;
 pub mod directory;
 mod election_auth;

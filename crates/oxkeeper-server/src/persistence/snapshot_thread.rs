@@ -1,5 +1,8 @@
 //! The snapshot thread: writes frozen images of the tree, one at a time while writes continue, and purges old files. It
 //! holds the read lock only while it serialises one piece of an image.
+//!
+//! While the log is being written, the thread syncs each piece and then pauses for as long as the piece took. A write therefore
+//! never waits behind more than one piece, and the pace adapts to the disk.
 
 use crate::observability::metrics::{CoreMetrics, Metrics, bump};
 use crate::shared::core_queue::{CoreEvent, CoreQueue};
@@ -19,6 +22,10 @@ use std::path::PathBuf;
 
 /// The longest wait for a job.
 const WAIT_MAX: Duration = Duration::from_secs(3600);
+/// The longest pause between two pieces.
+const PAUSE_MAX: Duration = Duration::from_millis(50);
+/// The log counts as being written for this long after a sync.
+const LOG_ACTIVITY: Duration = Duration::from_secs(1);
 
 /// A snapshot to be written.
 pub struct Job {
@@ -135,6 +142,7 @@ fn write_image(server: &StorageContext, serving: &ServerState, job: &Job) -> Res
         if serving.is_stopping() {
             return Err(SnapshotError::Stopping);
         }
+        serving.yield_to_waiters();
         let state = handover.read();
         if history.generation() != job.generation {
             return Err(SnapshotError::Replaced);
@@ -148,10 +156,20 @@ fn write_image(server: &StorageContext, serving: &ServerState, job: &Job) -> Res
     let mut writer = SnapshotWriter::create(disk.clone(), &files.dirs, job.zxid, files.snapshot.compression)?;
     let mut piece = Vec::with_capacity(2 * files.image_piece_bytes);
     let mut progress = ImageProgress::More;
+    let (mut synced, mut synced_at) = (history.synced.load(SeqCst), Instant::now());
     while progress != ImageProgress::Done {
+        let began = Instant::now();
         piece.clear();
         read(&mut |tree| progress = tree.image_next(&mut cursor, &mut piece, files.image_piece_bytes))?;
         writer.write(&piece)?;
+        let latest = history.synced.load(SeqCst);
+        if latest != synced {
+            (synced, synced_at) = (latest, began);
+        }
+        if progress == ImageProgress::More && began - synced_at < LOG_ACTIVITY {
+            writer.sync_written()?;
+            oxkeeper_machine::thread::sleep(began.elapsed().min(PAUSE_MAX));
+        }
     }
     Ok(writer.finish(&files.snapshot.trailers(job.zxid, digest))?.path)
 }

@@ -38,9 +38,6 @@ use oxkeeper_zab::ZabOptions;
 use oxkeeper_zab::quorum::Quorums;
 use std::io;
 
-/// About 100 µs of copying.
-const IMAGE_PIECE_BYTES: usize = 256 << 10;
-
 /// The options of all components of one server.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
@@ -307,7 +304,7 @@ pub fn files(config: &Config, seed: u64) -> FileOptions {
             record_bytes_max: config.client.record_bytes_max as usize,
         },
         snapshot,
-        image_piece_bytes: IMAGE_PIECE_BYTES,
+        image_piece_bytes: crate::shared::options::SLICE_BYTES,
         slow_sync: Duration::from_millis(storage.fsync_warning_threshold_ms),
         batching: Batching {
             transactions_max: storage.batch_transactions_max.map_or(usize::MAX, |n| n as usize),

@@ -1,4 +1,4 @@
-//! Turns on failover, local sessions, the session secret, path statistics and the message tracker.
+//! Turns on failover, proportional snapshots, local sessions, the session secret, path statistics and the message tracker.
 
 use crate::client::port::ClientPort;
 use crate::observability::path_stats::PathStats;
@@ -13,6 +13,7 @@ use std::io;
 #[derive(Clone, Debug, Default)]
 pub(crate) struct OptionalFeatures {
     keep_connections: bool,
+    proportional_snapshots: bool,
     local_sessions: bool,
     session_upgrading: bool,
     local_session_weight: u32,
@@ -25,6 +26,7 @@ impl OptionalFeatures {
     pub fn from_config(config: &ServerConfig) -> io::Result<OptionalFeatures> {
         Ok(OptionalFeatures {
             keep_connections: config.keep_connections,
+            proportional_snapshots: config.proportional_snapshots,
             local_sessions: config.sessions.local_sessions && config.ensemble.is_some(),
             session_upgrading: config.sessions.local_session_upgrading,
             local_session_weight: config.client.throttle.local_session_weight,
@@ -36,6 +38,7 @@ impl OptionalFeatures {
 
     pub fn configure_replica(&self, setup: &mut Setup) {
         setup.keep_connections = self.keep_connections;
+        setup.proportional_snapshots = self.proportional_snapshots;
         setup.session_passwords = self.session_passwords.clone();
         (setup.local_sessions, setup.local_session_upgrading) = (self.local_sessions, self.session_upgrading);
     }

@@ -3,6 +3,7 @@
 use crate::shared::combiner::{Combiner, Who};
 use crate::shared::connection::handle::ConnectionHandle;
 use crate::shared::history::ReceivedSnapshot;
+use crate::shared::hosting::Hosting;
 use crate::shared::read_barrier::ReadBarrier;
 use crate::shared::transfer::TransferMailbox;
 use crate::util::clock::Clock;
@@ -70,6 +71,7 @@ pub struct CoreQueue {
     combiner: Combiner<CoreEvent>,
     pub(crate) transfer: TransferMailbox,
     pub(crate) supervisor: Supervisor,
+    pub(crate) hosting: Hosting,
     /// Locked by the combiner. Present while the core thread runs.
     worker: Mutex<Option<Worker>>,
 }

@@ -11,6 +11,9 @@ use oxkeeper_tls::Context;
 use oxkeeper_types::Millis;
 use std::net::SocketAddr;
 
+/// The default for [`FileOptions::image_piece_bytes`]: a few hundred microseconds of work.
+pub(crate) const SLICE_BYTES: usize = 256 << 10;
+
 /// Settings of the client ports. The defaults match ZooKeeper's.
 #[derive(Clone, Debug)]
 pub struct ClientPortOptions {
@@ -113,7 +116,7 @@ pub struct FileOptions {
     pub keeps_log: bool,
     pub recover: RecoverOptions,
     pub snapshot: SnapshotOptions,
-    /// Bytes of a frozen tree that are serialised per acquisition of the read lock.
+    /// Bytes of a frozen tree that are serialised per acquisition of the read lock. It also bounds a connection's turn.
     pub image_piece_bytes: usize,
     /// `fsync.warningthresholdms`
     pub slow_sync: Duration,

@@ -49,6 +49,11 @@ impl ServerState {
     pub fn is_stopping(&self) -> bool {
         self.stopping.load(Relaxed)
     }
+    /// For work that takes the state lock or the watch table again and again: lets other threads in between.
+    pub(crate) fn yield_to_waiters(&self) {
+        self.handover.raw_lock().yield_to_waiters();
+        self.watches.yield_to_waiters();
+    }
     pub(crate) fn role(&self) -> Mode {
         self.mode.get()
     }

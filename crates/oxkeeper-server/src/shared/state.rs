@@ -85,6 +85,10 @@ impl<S> SharedState<S> {
         self.state.try_read().ok()
     }
 
+    pub(crate) fn raw_lock(&self) -> &RwLock<S> {
+        &self.state
+    }
+
     /// The write lock. The core must fill the outboxes before it releases it.
     pub fn write(&self) -> RwLockWriteGuard<'_, S> {
         self.state.write().unwrap_or_else(|poisoned| poisoned.into_inner())

@@ -51,6 +51,7 @@ impl ClientPorts {
 
         let (admin, commands) = channel();
         let mut port = ClientPort::new(server, core, metrics, options, handles, admin);
+        port.turn_work_max = context.storage.files.image_piece_bytes;
         port.descriptors.set_aside(http_descriptors);
         port.sasl = sasl.inspect(|sasl| tracing::info!("clients can log in with SASL {}", sasl.mechanism()));
         let port = Arc::new(port);

@@ -37,7 +37,11 @@ impl FileSink {
         self.file.write_at(self.written, &self.buffer)?;
         self.written += self.buffer.len() as u64;
         self.buffer.clear();
-        if self.written - self.synced >= SYNC_BYTES {
+        if self.written - self.synced >= SYNC_BYTES { self.sync() } else { Ok(()) }
+    }
+    /// Syncs what has left the buffer.
+    fn sync(&mut self) -> io::Result<()> {
+        if self.synced < self.written {
             self.file.sync_data()?;
             self.synced = self.written;
         }
@@ -87,6 +91,13 @@ impl Packer {
             Packer::None(sink) => sink.write_all(bytes),
             Packer::Gzip(encoder) => encoder.write_all(bytes),
             Packer::Snappy(writer) => writer.write(bytes),
+        }
+    }
+    pub(super) fn sync_written(&mut self) -> io::Result<()> {
+        match self {
+            Packer::None(sink) => sink.sync(),
+            Packer::Gzip(encoder) => encoder.get_mut().sync(),
+            Packer::Snappy(writer) => writer.sink.sync(),
         }
     }
     /// Ends the stream, syncs the file, and returns its length.

@@ -85,6 +85,12 @@ impl SnapshotWriter {
         self.write_raw(bytes)
     }
 
+    /// Syncs what has reached the file so far, so that a later sync has less to write.
+    pub fn sync_written(&mut self) -> StorageResult<()> {
+        let packer = self.packer.as_mut().expect("a writer that failed is not used again");
+        packer.sync_written().map_err(|e| StorageError::io("sync", &self.tmp, e))
+    }
+
     fn write_raw(&mut self, bytes: &[u8]) -> StorageResult<()> {
         let packer = self.packer.as_mut().expect("a writer that failed is not used again");
         packer.write(bytes).map_err(|e| StorageError::io("write", &self.tmp, e))

@@ -143,7 +143,7 @@ fn run(steps: &[Step]) {
             }
             Step::Open(_) => {}
             Step::Close(n) => {
-                table.close(ConnId(*n));
+                while !table.close_within(ConnId(*n), *n as usize + 1) {}
                 model.open.remove(&ConnId(*n));
                 model.listed.remove(&ConnId(*n));
                 model.watches.retain(|w| w.0 != ConnId(*n));

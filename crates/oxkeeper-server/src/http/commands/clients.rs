@@ -77,13 +77,13 @@ pub fn dump(app: &App, _: &Uri) -> Fields {
 
 pub fn watches(app: &App, _: &Uri) -> Fields {
     let reporter = &app.backend.reporter;
-    let all: Value = reporter.watches().by_session().into_iter().map(|(id, paths)| (id.0.to_string(), paths)).collect();
+    let all: Value = reporter.watches_by_session().into_iter().map(|(id, paths)| (id.0.to_string(), paths)).collect();
     Ok(Value::from_iter([("session_id_to_watched_paths", all)]))
 }
 
 pub fn watches_by_path(app: &App, _: &Uri) -> Fields {
     let reporter = &app.backend.reporter;
-    let all: Value = reporter.watches().by_path().into_iter().map(|(path, sessions)| (path, ids(&sessions))).collect();
+    let all: Value = reporter.watches_by_path().into_iter().map(|(path, sessions)| (path, ids(&sessions))).collect();
     Ok(Value::from_iter([("path_to_session_ids", all)]))
 }
 

@@ -33,8 +33,13 @@ pub struct InCore {
 /// A connection's requests in flight in the core, oldest first.
 #[derive(Debug, Default)]
 pub struct Order {
-    in_core: VecDeque<InCore>,
+    /// Each with its size.
+    in_core: VecDeque<(InCore, u32)>,
+    bytes: usize,
 }
+
+/// A connection submits no further write while this much is in flight, so another client's write waits for little of its data.
+const CONNECTION_BYTES_MAX: usize = 512 << 10;
 
 /// A queue that has grown beyond this is freed when it becomes empty.
 const KEPT_REQUESTS_MAX: usize = 16;
@@ -45,17 +50,25 @@ impl Order {
     pub fn may_take(&self, class: Class, saturated: bool) -> bool {
         match class {
             Class::Here => self.in_core.is_empty(),
-            Class::Core => self.in_core.is_empty() || (!saturated && self.in_core.len() < CONNECTION_REQUESTS_MAX),
+            Class::Core if self.in_core.is_empty() => true,
+            Class::Core => {
+                !saturated && self.in_core.len() < CONNECTION_REQUESTS_MAX && self.bytes < CONNECTION_BYTES_MAX
+            }
         }
     }
     /// Records a request that was submitted to the core.
     pub fn submitted(&mut self, request: InCore) {
+        self.submitted_with_size(request, 0);
+    }
+    pub(crate) fn submitted_with_size(&mut self, request: InCore, bytes: usize) {
         assert!(self.in_core.len() < CONNECTION_REQUESTS_MAX, "{} requests in the core", self.in_core.len());
-        self.in_core.push_back(request);
+        self.in_core.push_back((request, u32::try_from(bytes).expect("frames are below 2 GiB")));
+        self.bytes += bytes;
     }
     /// Removes the oldest request, to which the core has responded.
     pub fn answered(&mut self) -> InCore {
-        let request = self.in_core.pop_front().expect("a response has a request in flight");
+        let (request, bytes) = self.in_core.pop_front().expect("a response has a request in flight");
+        self.bytes -= bytes as usize;
         if self.in_core.is_empty() && self.in_core.capacity() > KEPT_REQUESTS_MAX {
             self.in_core = VecDeque::new();
         }
@@ -67,7 +80,7 @@ impl Order {
     }
     /// Removes all requests, when the connection closes.
     pub fn abandon(&mut self) -> impl Iterator<Item = InCore> {
-        std::mem::take(&mut self.in_core).into_iter()
+        std::mem::take(self).in_core.into_iter().map(|(request, _)| request)
     }
 }
 
@@ -111,6 +124,17 @@ mod tests {
             assert!(order.may_take(Class::Core, false));
             order.submitted(request(xid as i32));
         }
+        assert!(!order.may_take(Class::Core, false));
+        order.answered();
+        assert!(order.may_take(Class::Core, false));
+    }
+
+    #[test]
+    fn large_writes_wait_for_earlier_ones() {
+        let mut order = Order::default();
+        order.submitted_with_size(request(1), CONNECTION_BYTES_MAX - 1);
+        assert!(order.may_take(Class::Core, false));
+        order.submitted_with_size(request(2), 1);
         assert!(!order.may_take(Class::Core, false));
         order.answered();
         assert!(order.may_take(Class::Core, false));

@@ -1,0 +1,99 @@
+//! The host's side of [`crate::shared::hosting`], and an I/O thread's as a guest.
+
+use super::io_thread::IoThread;
+use crate::shared::core_queue::{CoreEvent, CoreQueue};
+use crate::shared::hosting::{Guest, LoadMeter, SATURATED_PERCENT, Visit};
+use crate::util::lock::lock;
+use oxkeeper_machine::net::{Event, Registry, Waker};
+use oxkeeper_machine::sync::{Arc, Mutex};
+use oxkeeper_machine::time::{Duration, Instant};
+use slab::Slab;
+use std::io;
+
+/// Guests' tokens count up from here.
+pub(super) const GUESTS: usize = usize::MAX / 2;
+
+struct Hosted {
+    visit: Visit,
+    due: Instant,
+    has_event: bool,
+    is_closed: bool,
+}
+
+/// The guests of the first I/O thread. Dropping it returns them to their threads.
+pub(super) struct Host {
+    core: Arc<CoreQueue>,
+    guests: Slab<Hosted>,
+    meter: LoadMeter,
+}
+
+impl Host {
+    pub fn open(core: Arc<CoreQueue>, waker: Waker) -> Host {
+        core.hosting.open(waker);
+        Host { core, guests: Slab::new(), meter: LoadMeter::new() }
+    }
+
+    /// How long the host may wait for events.
+    pub fn timeout(&self) -> Duration {
+        let due = self.guests.iter().map(|(_, hosted)| hosted.due).min();
+        due.map_or(Duration::MAX, |due| due.saturating_duration_since(Instant::now()))
+    }
+
+    pub fn on_event(&mut self, event: &Event) {
+        if let Some(hosted) = self.guests.get_mut(event.token - GUESTS) {
+            hosted.has_event = true;
+            hosted.is_closed |= event.closed;
+        }
+    }
+
+    /// Admits guests, runs those that have work, and sends half of them back if this thread is saturated.
+    pub fn run(&mut self, registry: &Registry, events: &mut Vec<CoreEvent>) {
+        let now = Instant::now();
+        for visit in self.core.hosting.take_arrivals() {
+            let entry = self.guests.vacant_entry();
+            match visit.guest.register(registry, GUESTS + entry.key()) {
+                Ok(()) => drop(entry.insert(Hosted { visit, due: now, has_event: true, is_closed: false })),
+                Err(error) => tracing::debug!("cannot take over another thread's socket: {error}"),
+            }
+        }
+        let load = self.meter.sample().inspect(|load| self.core.hosting.set_load(*load));
+        let mut surplus = if load >= Some(SATURATED_PERCENT) { self.guests.len().div_ceil(2) } else { 0 };
+        self.guests.retain(|_, hosted| {
+            let next = match surplus.checked_sub(1) {
+                Some(left) => {
+                    surplus = left;
+                    None
+                }
+                None if hosted.has_event || hosted.due <= now => hosted.visit.guest.run(hosted.is_closed, events),
+                None => return true,
+            };
+            match next {
+                Some(wait) => (hosted.due, hosted.has_event) = (now + wait, false),
+                None => hosted.visit.guest.deregister(registry).unwrap_or_else(|error| {
+                    tracing::debug!("deregistering another thread's socket: {error}");
+                }),
+            }
+            next.is_some()
+        });
+    }
+}
+
+impl Drop for Host {
+    fn drop(&mut self) {
+        self.core.hosting.close();
+    }
+}
+
+impl Guest for Mutex<IoThread> {
+    fn register(&self, registry: &Registry, token: usize) -> io::Result<()> {
+        registry.register_poll(lock(self).poll(), token)
+    }
+
+    fn deregister(&self, registry: &Registry) -> io::Result<()> {
+        registry.deregister_poll(lock(self).poll())
+    }
+
+    fn run(&self, _: bool, events: &mut Vec<CoreEvent>) -> Option<Duration> {
+        Some(lock(self).run_as_guest(events))
+    }
+}

@@ -1,0 +1,130 @@
+//! Serves a read that does not fit in one turn, one slice per turn.
+//!
+//! Meanwhile the connection takes no other request and leaves its outbox alone, so the response precedes the events of all
+//! later changes. Each I/O thread runs one such read at a time, which bounds the views that writes must preserve.
+
+use super::connection::{Connection, Turn};
+use super::port::ClientPort;
+use super::requests::{End, is_held};
+use crate::shared::server_state::LockedWatches;
+use crate::shared::views::ViewGuard;
+use crate::util::lock::lock;
+use oxkeeper_replica::State;
+use oxkeeper_replica::namespaces::Namespaces;
+use oxkeeper_replica::read::{ReadContext, ReadRequest, Slice, SlicedRead};
+use oxkeeper_replica::state::Caller;
+use oxkeeper_types::ConnId;
+use std::collections::VecDeque;
+
+pub(super) enum LargeRead {
+    None,
+    /// The next request is one, and has had to wait for another connection's.
+    Waiting,
+    Running(Box<Running>),
+}
+
+pub(super) struct Running {
+    read: SlicedRead,
+    _view: ViewGuard,
+    /// When the request arrived and when the read began, in microseconds.
+    times: (u64, u64),
+}
+
+/// Admits one thread's large reads in order.
+#[derive(Default)]
+pub(crate) struct LargeReads {
+    is_running: bool,
+    waiting: VecDeque<ConnId>,
+}
+
+impl LargeReads {
+    /// The connection that may begin its read now.
+    pub(super) fn next(&mut self) -> Option<ConnId> {
+        if self.is_running { None } else { self.waiting.pop_front() }
+    }
+}
+
+impl Connection {
+    /// Calls `read` with what the replica needs to serve this connection.
+    #[inline]
+    pub(super) fn with_read_context<T>(
+        &self,
+        port: &ClientPort,
+        reads: &mut Namespaces,
+        read: impl FnOnce(ReadContext<LockedWatches>) -> T,
+    ) -> T {
+        let caller = &Caller { conn: self.link.conn, session: self.protocol.session(), auth: self.protocol.ids() };
+        let (options, watches) = (&port.serving.options, &LockedWatches(&port.serving.watches));
+        read(ReadContext { options, caller, watches, reads, work_max: port.turn_work_max })
+    }
+
+    pub(super) fn is_reading_in_slices(&self) -> bool {
+        matches!(self.large_read, LargeRead::Running(_))
+    }
+
+    /// Returns false if the read must wait. The caller holds the read lock and has drained the outbox.
+    #[cold]
+    pub(super) fn begin_large_read(
+        &mut self,
+        port: &ClientPort,
+        queue: &mut LargeReads,
+        (state, reads): (&State, &mut Namespaces),
+        request: ReadRequest,
+    ) -> bool {
+        let has_waited = matches!(self.large_read, LargeRead::Waiting);
+        let is_queued = has_waited && queue.waiting.contains(&self.link.conn);
+        if queue.is_running || is_queued || !(has_waited || queue.waiting.is_empty()) {
+            queue.waiting.extend((!is_queued).then_some(self.link.conn));
+            self.large_read = LargeRead::Waiting;
+            return false;
+        }
+        queue.is_running = true;
+        let read = self.with_read_context(port, reads, |context| SlicedRead::begin(state, context, request));
+        let now = port.serving.clock.micros();
+        let times = (self.blocked_since.unwrap_or(now), now);
+        self.large_read = LargeRead::Running(Box::new(Running { read, _view: port.views.pin(&state.tree), times }));
+        true
+    }
+
+    /// Runs one slice, and queues the response after the last.
+    pub(super) fn advance_large_read(&mut self, port: &ClientPort, queue: &mut LargeReads) -> Result<Turn, End> {
+        let LargeRead::Running(mut running) = std::mem::replace(&mut self.large_read, LargeRead::None) else {
+            unreachable!("no large read is running")
+        };
+        port.serving.yield_to_waiters();
+        let state = port.serving.handover.read();
+        let is_paused = running.read.reads_current_tree() && is_held(port);
+        let slice = if is_paused {
+            Slice::More
+        } else {
+            let mut reads = lock(&port.metrics.io[self.link.thread].reads);
+            self.with_read_context(port, &mut reads, |context| running.read.advance(&state, context))
+        };
+        drop(state);
+        queue.is_running = false;
+        match slice {
+            // The core has closed the connection.
+            Slice::More if is_paused && self.link.outbox.is_urgent() => {
+                self.absorb(port, self.link.outbox.drain(&mut Vec::new()))?;
+                unreachable!("an established connection's notice closes it")
+            }
+            Slice::More => (queue.is_running, self.large_read) = (true, LargeRead::Running(running)),
+            Slice::Done(done, chunks) => {
+                let (read, bytes) = (&running.read, chunks.iter().map(Vec::len).sum());
+                chunks.into_iter().for_each(|chunk| self.sender.queue(chunk));
+                self.record_read(port, read.request(), done, read.zxid(), bytes);
+                self.account_large_read(port, read.request(), running.times);
+            }
+            Slice::ViewLost => {
+                return Err(End::Because("the leader replaced this server's data during a large read".into()));
+            }
+        }
+        // The core wakes the connection when the hold ends.
+        Ok(if is_paused { Turn::Open } else { Turn::Again })
+    }
+
+    pub(super) fn abandon_large_read(&mut self, queue: &mut LargeReads) {
+        queue.is_running &= !self.is_reading_in_slices();
+        self.large_read = LargeRead::None;
+    }
+}

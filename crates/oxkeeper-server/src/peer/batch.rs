@@ -1,0 +1,105 @@
+//! The packets for one quorum connection since its last flush. Large transactions are referenced instead of copied.
+
+use bytes::Bytes;
+use oxkeeper_machine::net::TcpStream;
+use oxkeeper_proto::quorum::Packet;
+use std::io::{self, ErrorKind, IoSlice};
+
+/// Copying a smaller transaction is cheaper than a separate part of the system call.
+const REFERENCED_BYTES_MIN: usize = 1024;
+/// A larger buffer is freed after its batch.
+const KEPT_BYTES_MAX: usize = 1 << 20;
+
+#[derive(Default)]
+pub(super) struct Batch {
+    encoded: Vec<u8>,
+    /// Each belongs at its position in `encoded`.
+    payloads: Vec<(usize, Bytes)>,
+}
+
+impl Batch {
+    pub fn push(&mut self, packet: &Packet) {
+        let payload = packet.write_around_payload(&mut self.encoded, REFERENCED_BYTES_MIN);
+        self.payloads.extend(payload.map(|(position, txn)| (position, txn.clone())));
+    }
+
+    /// For appending a packet that the caller encodes.
+    pub fn encoded(&mut self) -> &mut Vec<u8> {
+        &mut self.encoded
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.encoded.is_empty()
+    }
+
+    pub fn len(&self) -> usize {
+        self.encoded.len() + self.payloads.iter().map(|(_, payload)| payload.len()).sum::<usize>()
+    }
+
+    pub fn clear(&mut self) {
+        self.payloads.clear();
+        self.encoded.clear();
+        self.encoded.shrink_to(KEPT_BYTES_MAX);
+    }
+
+    fn parts(&self) -> Vec<IoSlice<'_>> {
+        let (mut parts, mut start) = (Vec::with_capacity(2 * self.payloads.len() + 1), 0);
+        for (position, payload) in &self.payloads {
+            parts.extend([IoSlice::new(&self.encoded[start..*position]), IoSlice::new(payload)]);
+            start = *position;
+        }
+        parts.push(IoSlice::new(&self.encoded[start..]));
+        parts
+    }
+
+    /// Writes until done or until the socket would block, and returns the number of bytes.
+    pub fn send_now(&self, socket: &TcpStream) -> io::Result<usize> {
+        let (mut left, mut sent) = (&mut self.parts()[..], 0);
+        while !left.is_empty() {
+            match socket.send_now_vectored(left) {
+                Ok(n) => {
+                    IoSlice::advance_slices(&mut left, n);
+                    sent += n;
+                }
+                Err(error) if error.kind() == ErrorKind::WouldBlock => break,
+                Err(error) if error.kind() == ErrorKind::Interrupted => {}
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(sent)
+    }
+
+    /// Empties the batch, and returns what follows its first `sent` bytes.
+    pub fn take_after(&mut self, sent: usize) -> Vec<u8> {
+        let (mut left, mut rest) = (&mut self.parts()[..], Vec::with_capacity(self.len() - sent));
+        IoSlice::advance_slices(&mut left, sent);
+        left.iter().for_each(|part| rest.extend_from_slice(part));
+        self.clear();
+        rest
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use oxkeeper_types::Zxid;
+
+    #[test]
+    fn any_remainder_equals_the_plain_encoding() {
+        let (zxid, large) = (Zxid(7), Bytes::from_iter((0..REFERENCED_BYTES_MIN).map(|n| n as u8)));
+        let packets = [
+            Packet::Proposal { zxid, txn: large.clone() },
+            Packet::Commit { zxid },
+            Packet::Proposal { zxid, txn: large.slice(1..) },
+            Packet::Inform { zxid, txn: large },
+        ];
+        let mut plain = Vec::new();
+        packets.iter().for_each(|packet| packet.write(&mut plain));
+        for sent in 0..plain.len() {
+            let mut batch = Batch::default();
+            packets.iter().for_each(|packet| batch.push(packet));
+            assert_eq!((batch.payloads.len(), batch.len()), (2, plain.len()));
+            assert_eq!(batch.take_after(sent), plain[sent..]);
+        }
+    }
+}
