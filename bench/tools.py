@@ -5,6 +5,7 @@ import hashlib
 import os
 import re
 import resource
+import shlex
 import subprocess
 import sys
 import time
@@ -42,8 +43,12 @@ def announce(server: str) -> str:
     build = f"ZooKeeper {server}"
     if os.path.isfile(server):
         path = Path(server).resolve()
-        version = subprocess.check_output([path, "--version"], text=True).strip()
+        version = subprocess.getoutput(shlex.join([str(path), "--version"]))
+        if not version.startswith("oxkeeper "):
+            sys.exit(f"{server} is not an Oxkeeper binary that runs on this machine")
         build = f"{version} ({kind_of(path)}), {path}, SHA-256 {hashlib.sha256(path.read_bytes()).hexdigest()[:12]}"
+    elif not re.fullmatch(r"\d+(\.\d+)+", server):
+        sys.exit(f"{server} is neither a file nor a ZooKeeper version")
     print(f"Measuring {build}", file=sys.stderr)
     return server
 

@@ -21,8 +21,9 @@ pub(crate) struct Snapshots {
     policy: SnapshotPolicy,
     /// 0 unless snapshots are proportional.
     log_percent: u64,
-    /// The log's growth since the last snapshot began.
+    /// The log's growth since the last successful snapshot began, and how much of it the one being written covers.
     log_bytes: u64,
+    covered_bytes: u64,
     /// The log was rolled for a snapshot that has not started yet.
     is_due: bool,
     writing: Option<ImageId>,
@@ -45,6 +46,7 @@ impl Snapshots {
             policy,
             log_percent,
             log_bytes: 0,
+            covered_bytes: 0,
             is_due,
             writing: None,
             released: Vec::new(),
@@ -68,7 +70,9 @@ impl Snapshots {
             return;
         }
         let image_bytes = tree.image_bytes();
-        if image_bytes < LARGE_TREE_BYTES || self.log_bytes * 100 >= image_bytes * self.log_percent {
+        if image_bytes < LARGE_TREE_BYTES
+            || (self.log_bytes - self.covered_bytes) * 100 >= image_bytes * self.log_percent
+        {
             self.request(out);
         } else {
             // Log files stay as small as ever, because catching up a learner reads one from its start.
@@ -89,7 +93,7 @@ impl Snapshots {
 
     pub fn start(&mut self, tree: &mut Tree, out: &mut Outputs) {
         let (image, zxid) = (tree.freeze(), tree.last_processed());
-        (self.is_due, self.writing, self.log_bytes) = (false, Some(image), 0);
+        (self.is_due, self.writing, self.covered_bytes) = (false, Some(image), self.log_bytes);
         self.started += 1;
         out.controls.push(Control::Snapshot { image, zxid });
     }
@@ -98,6 +102,8 @@ impl Snapshots {
     pub fn on_done(&mut self, zxid: Option<Zxid>) {
         self.released.extend(self.writing.take());
         self.last = zxid.or(self.last);
+        let covered = std::mem::take(&mut self.covered_bytes);
+        self.log_bytes -= zxid.map_or(0, |_| covered);
     }
 
     pub fn release(&mut self, image: ImageId) {
@@ -124,8 +130,7 @@ mod tests {
     use oxkeeper_proto::txn::{Txn, TxnEntry, TxnHeader};
     use oxkeeper_types::{OpCode, SessionId};
 
-    /// Logs 1 KB transactions, and returns the log's size at the first snapshot and how often the log was rolled.
-    fn first_snapshot(tree_bytes: usize, is_proportional: bool) -> (usize, usize) {
+    fn schedule(tree_bytes: usize, is_proportional: bool) -> (Snapshots, Tree) {
         let mut tree = Tree::new(Default::default());
         let txn = Txn::SetData {
             op: OpCode::SetData,
@@ -136,11 +141,14 @@ mod tests {
         let header = TxnHeader { session: SessionId(1), cxid: 0, zxid: Zxid(1), time: 0 };
         // The root's data counts twice.
         tree.replay(&TxnEntry { header, txn, digest: None });
-        let mut snapshots =
-            Snapshots::new(&Options { snap_count: 100, ..Options::default() }, is_proportional, 0, false);
+        (Snapshots::new(&Options { snap_count: 100, ..Options::default() }, is_proportional, 0, false), tree)
+    }
+
+    /// Logs 1 KB transactions until a snapshot is due. Returns their size and how often the log was rolled.
+    fn log_until_due((snapshots, tree): &mut (Snapshots, Tree)) -> (usize, usize) {
         let mut out = Outputs::default();
         let is_due = |_: &usize| {
-            snapshots.on_logged(1000 - RECORD_OVERHEAD_BYTES as usize, &tree, &mut out);
+            snapshots.on_logged(1000 - RECORD_OVERHEAD_BYTES as usize, tree, &mut out);
             snapshots.can_start()
         };
         ((1..).find(is_due).unwrap() * 1000, out.persist.len())
@@ -148,14 +156,25 @@ mod tests {
 
     #[test]
     fn a_large_tree_waits_for_a_log_of_half_its_size_and_keeps_rolling() {
-        let (log_bytes, rolls) = first_snapshot(20_000_000, true);
+        let (log_bytes, rolls) = log_until_due(&mut schedule(20_000_000, true));
         assert!((10_000_000..12_000_000).contains(&log_bytes) && rolls >= 100, "{log_bytes} bytes in {rolls} files");
+    }
+
+    #[test]
+    fn only_a_failed_snapshot_is_retried_early() {
+        let mut both = schedule(20_000_000, true);
+        log_until_due(&mut both);
+        for (result, expected) in [(None, 0..102_000), (Some(Zxid(1)), 10_000_000..12_000_000)] {
+            both.0.start(&mut both.1, &mut Outputs::default());
+            both.0.on_done(result);
+            assert!(expected.contains(&log_until_due(&mut both).0), "{result:?}");
+        }
     }
 
     #[test]
     fn a_small_tree_or_an_explicit_limit_follows_snap_count() {
         for (tree_bytes, is_proportional) in [(15_000_000, true), (20_000_000, false)] {
-            let (log_bytes, rolls) = first_snapshot(tree_bytes, is_proportional);
+            let (log_bytes, rolls) = log_until_due(&mut schedule(tree_bytes, is_proportional));
             assert!(log_bytes <= 101_000 && rolls == 1, "{log_bytes} bytes in {rolls} files");
         }
     }

@@ -67,3 +67,24 @@ fn many_watches_are_restored_reported_and_dropped() {
     eventually("the watches are gone", || server.metric("watch_count") == "0");
     assert_eq!(server.query("wchs"), "0 connections watching 0 paths\nTotal watches:0\n");
 }
+
+#[test]
+fn the_watches_of_closed_connections_do_not_pile_up() {
+    const CLIENTS: usize = 6;
+    const REQUESTS: usize = 10;
+    const PATHS: usize = 600;
+    let server = TestServer::start("nio.numSelectorThreads=1");
+    let restore = |request_number: usize| {
+        let paths: Vec<u8> = (0..PATHS).flat_map(|n| text(&format!("/{request_number}/{n}"))).collect();
+        request(-8, 101, &[&[0; 12][..], &(PATHS as u32).to_be_bytes(), &paths, &[0; 4]].concat())
+    };
+    let requests: Vec<u8> = (0..REQUESTS).flat_map(restore).collect();
+    for _ in 0..8 {
+        let mut clients = [(); CLIENTS].map(|()| server.client());
+        clients.iter_mut().for_each(|client| client.send(&requests));
+        clients.iter_mut().for_each(|client| (0..REQUESTS).for_each(|_| assert_eq!(client.receive().xid, -8)));
+        let watches: usize = server.metric("watch_count").parse().unwrap();
+        assert!(watches <= 2 * CLIENTS * REQUESTS * PATHS, "{watches} watches");
+        clients.iter_mut().for_each(|client| drop(client.call(&request(1, CLOSE, &[]))));
+    }
+}

@@ -13,9 +13,6 @@ use std::path::Path;
 
 const MARGIN_BYTES_MAX: u64 = 128 << 20;
 const RESERVE_BYTES_MAX: u64 = 16 << 20;
-/// A node's two length prefixes, ACL reference and stat in a snapshot.
-const NODE_BYTES: u64 = 76;
-const SESSION_BYTES: u64 = 12;
 
 /// A volume, in bytes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -46,8 +43,7 @@ pub fn is_out_of_space(error: &io::Error) -> bool {
 
 /// The size of an uncompressed snapshot of `tree`, without its ACL lists.
 pub fn snapshot_bytes(tree: &Tree) -> u64 {
-    let data = u64::try_from(tree.approximate_data_size()).unwrap_or(0);
-    data + NODE_BYTES * tree.node_count() as u64 + SESSION_BYTES * tree.sessions().len() as u64
+    tree.image_bytes()
 }
 
 /// The temporary files of snapshots that are in progress, or were when a server crashed.

@@ -149,7 +149,9 @@ impl Tree {
     pub fn image_bytes(&self) -> u64 {
         /// Two lengths, the ACL's number and the stat.
         const NODE_OVERHEAD_BYTES: u64 = 76;
-        self.data_size as u64 + NODE_OVERHEAD_BYTES * self.nodes.len() as u64
+        const SESSION_BYTES: u64 = 12;
+        let data = u64::try_from(self.data_size).unwrap_or(0);
+        data + NODE_OVERHEAD_BYTES * self.node_count() as u64 + SESSION_BYTES * self.sessions.len() as u64
     }
 
     /// The last transaction that the image holds.

@@ -428,7 +428,7 @@ impl Connection {
         lock(&port.links).remove(&self.link.conn);
         lock(&port.admission).left(self.link.peer.ip());
         if self.has_session() && !port.close_watches(self.link.conn) {
-            scratch.unwatching.push(self.link.conn);
+            scratch.unwatching.push_back(self.link.conn);
         }
         if self.known_to_core {
             scratch.submitted.push(CoreEvent::Input(Input::Disconnected { conn: self.link.conn }));

@@ -1,10 +1,11 @@
 //! The host's side of [`crate::shared::hosting`], and an I/O thread's as a guest.
 
 use super::io_thread::IoThread;
+use super::port::ClientPort;
 use crate::shared::core_queue::{CoreEvent, CoreQueue};
-use crate::shared::hosting::{Guest, LoadMeter, SATURATED_PERCENT, Visit};
+use crate::shared::hosting::{Guest, LoadMeter, Visit};
 use crate::util::lock::lock;
-use oxkeeper_machine::net::{Event, Registry, Waker};
+use oxkeeper_machine::net::{Event, Registry};
 use oxkeeper_machine::sync::{Arc, Mutex};
 use oxkeeper_machine::time::{Duration, Instant};
 use slab::Slab;
@@ -12,6 +13,8 @@ use std::io;
 
 /// Guests' tokens count up from here.
 pub(super) const GUESTS: usize = usize::MAX / 2;
+/// Guests are admitted only up to this far below saturation, so that work does not move back and forth.
+const MARGIN_PERCENT: u32 = 20;
 
 struct Hosted {
     visit: Visit,
@@ -25,12 +28,23 @@ pub(super) struct Host {
     core: Arc<CoreQueue>,
     guests: Slab<Hosted>,
     meter: LoadMeter,
+    /// The share of a core at which it sends guests back.
+    saturated_percent: u32,
 }
 
 impl Host {
-    pub fn open(core: Arc<CoreQueue>, waker: Waker) -> Host {
-        core.hosting.open(waker);
-        Host { core, guests: Slab::new(), meter: LoadMeter::new() }
+    pub fn open(port: &ClientPort) -> Host {
+        // With two cores, the other is rarely free. With more, waiting for saturation would only add latency, and a virtual
+        // machine that loses time to its neighbours might never reach it.
+        let saturated_percent = if port.io.len() <= 2 { 95 } else { 70 };
+        let host = Host { core: port.core.clone(), guests: Slab::new(), meter: LoadMeter::new(), saturated_percent };
+        host.report_load(0);
+        host.core.hosting.open(port.io[0].waker.clone());
+        host
+    }
+
+    fn report_load(&self, percent: u32) {
+        self.core.hosting.set_room(self.saturated_percent.saturating_sub(percent + MARGIN_PERCENT));
     }
 
     /// How long the host may wait for events.
@@ -56,8 +70,8 @@ impl Host {
                 Err(error) => tracing::debug!("cannot take over another thread's socket: {error}"),
             }
         }
-        let load = self.meter.sample().inspect(|load| self.core.hosting.set_load(*load));
-        let mut surplus = if load >= Some(SATURATED_PERCENT) { self.guests.len().div_ceil(2) } else { 0 };
+        let load = self.meter.sample().inspect(|load| self.report_load(*load));
+        let mut surplus = if load >= Some(self.saturated_percent) { self.guests.len().div_ceil(2) } else { 0 };
         self.guests.retain(|_, hosted| {
             let next = match surplus.checked_sub(1) {
                 Some(left) => {

@@ -64,7 +64,7 @@ pub(crate) struct Buffers {
     pub bodies: Arena,
     pub large_reads: LargeReads,
     /// Closed connections whose watches are removed in slices.
-    pub unwatching: Vec<ConnId>,
+    pub unwatching: VecDeque<ConnId>,
 }
 
 pub struct IoThread {
@@ -81,6 +81,8 @@ pub struct IoThread {
     again: Vec<ConnId>,
     /// Connections that their clients have closed.
     departed: VecDeque<ConnId>,
+    /// The turns taken in this iteration.
+    turns: usize,
     /// By listener: its backlog may not be empty.
     acceptable: [bool; LISTENERS_MAX],
     /// Connections whose next request waits for the load to fall.
@@ -117,6 +119,7 @@ impl IoThread {
             next_thread: 0,
             again: Vec::new(),
             departed: VecDeque::new(),
+            turns: 0,
             acceptable: [false; LISTENERS_MAX],
             stalled: Vec::new(),
             scratch,
@@ -144,7 +147,7 @@ impl IoThread {
     pub fn run(self) {
         let (port, index) = (self.port.clone(), self.index);
         let thread = Arc::new(Mutex::new(self));
-        let mut host = (index == 0).then(|| Host::open(port.core.clone(), port.io[0].waker.clone()));
+        let mut host = (index == 0).then(|| Host::open(&port));
         let mut meter = LoadMeter::new();
         while !port.serving.is_stopping() {
             lock(&thread).run_once(host.as_mut());
@@ -229,9 +232,13 @@ impl IoThread {
     fn handle_churn(&mut self) {
         let departed: Vec<ConnId> = self.departed.drain(..self.departed.len().min(CHURN_MAX)).collect();
         self.serve_queued(departed);
-        if let Some(&conn) = self.scratch.unwatching.last() {
+        // A turn can set about as many watches as two slices remove, so the removal keeps up with any load.
+        for _ in 0..=2 * std::mem::take(&mut self.turns) {
+            let Some(&conn) = self.scratch.unwatching.front() else { break };
             self.port.serving.yield_to_waiters();
-            self.scratch.unwatching.pop_if(|_| self.port.close_watches(conn));
+            if self.port.close_watches(conn) {
+                self.scratch.unwatching.pop_front();
+            }
         }
         for at in 0..self.listeners.len() {
             if (self.acceptable[at] || self.listeners[at].failed) && self.departed.is_empty() {
@@ -255,6 +262,7 @@ impl IoThread {
         if connection.is_queued {
             return;
         }
+        self.turns += 1;
         match connection.run_turn(&self.port, &mut self.scratch) {
             Turn::Open => {}
             Turn::Again => {

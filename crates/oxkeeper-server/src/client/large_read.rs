@@ -74,7 +74,12 @@ impl Connection {
         let has_waited = matches!(self.large_read, LargeRead::Waiting);
         let is_queued = has_waited && queue.waiting.contains(&self.link.conn);
         if queue.is_running || is_queued || !(has_waited || queue.waiting.is_empty()) {
-            queue.waiting.extend((!is_queued).then_some(self.link.conn));
+            match (has_waited, is_queued) {
+                (false, _) => queue.waiting.push_back(self.link.conn),
+                // It was first in line, and then had to wait for the core.
+                (true, false) => queue.waiting.push_front(self.link.conn),
+                (true, true) => {}
+            }
             self.large_read = LargeRead::Waiting;
             return false;
         }

@@ -156,7 +156,7 @@ fn write_image(server: &StorageContext, serving: &ServerState, job: &Job) -> Res
     let mut writer = SnapshotWriter::create(disk.clone(), &files.dirs, job.zxid, files.snapshot.compression)?;
     let mut piece = Vec::with_capacity(2 * files.image_piece_bytes);
     let mut progress = ImageProgress::More;
-    let (mut synced, mut synced_at) = (history.synced.load(SeqCst), Instant::now());
+    let (mut synced, mut synced_at) = (history.synced.load(SeqCst), None);
     while progress != ImageProgress::Done {
         let began = Instant::now();
         piece.clear();
@@ -164,9 +164,9 @@ fn write_image(server: &StorageContext, serving: &ServerState, job: &Job) -> Res
         writer.write(&piece)?;
         let latest = history.synced.load(SeqCst);
         if latest != synced {
-            (synced, synced_at) = (latest, began);
+            (synced, synced_at) = (latest, Some(began));
         }
-        if progress == ImageProgress::More && began - synced_at < LOG_ACTIVITY {
+        if progress == ImageProgress::More && synced_at.is_some_and(|at| began - at < LOG_ACTIVITY) {
             writer.sync_written()?;
             oxkeeper_machine::thread::sleep(began.elapsed().min(PAUSE_MAX));
         }

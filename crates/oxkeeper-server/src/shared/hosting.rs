@@ -13,10 +13,6 @@ use oxkeeper_machine::sync::{Arc, Mutex};
 use oxkeeper_machine::time::{Duration, Instant, thread_cpu_time};
 use std::io;
 
-/// The share of a core, in percent, at which the host sends guests back.
-pub(crate) const SATURATED_PERCENT: u32 = 95;
-/// A guest is admitted only if the host would stay below this, so that work does not move back and forth.
-const ADMITTED_PERCENT_MAX: u32 = 75;
 /// The period over which load is measured.
 const LOAD_INTERVAL: Duration = Duration::from_millis(100);
 
@@ -41,15 +37,15 @@ pub(crate) struct Visit {
 pub(crate) struct Hosting {
     /// `None` unless the host is running.
     arrivals: Mutex<Option<(Waker, Vec<Visit>)>>,
-    /// The host's last measured load, plus that of the guests admitted since.
-    load_percent: AtomicU32,
+    /// A guest's load must be below this. It is the host's last measured room, less the guests admitted since.
+    room_percent: AtomicU32,
 }
 
 impl Hosting {
     /// Blocks while the host runs `guest`. Returns at once if it has no room for that much load.
     pub fn visit(&self, guest: Arc<dyn Guest>, load_percent: u32) {
-        let admit = |load: u32| Some(load + load_percent).filter(|sum| *sum <= ADMITTED_PERCENT_MAX);
-        if self.load_percent.fetch_update(Relaxed, Relaxed, admit).is_err() {
+        let admit = |room: u32| room.checked_sub(load_percent).filter(|left| *left > 0);
+        if self.room_percent.fetch_update(Relaxed, Relaxed, admit).is_err() {
             return;
         }
         let (sender, ended) = channel();
@@ -78,8 +74,8 @@ impl Hosting {
         lock(&self.arrivals).as_mut().map(|(_, arrivals)| std::mem::take(arrivals)).unwrap_or_default()
     }
 
-    pub fn set_load(&self, percent: u32) {
-        self.load_percent.store(percent, Relaxed);
+    pub fn set_room(&self, percent: u32) {
+        self.room_percent.store(percent, Relaxed);
     }
 }
 

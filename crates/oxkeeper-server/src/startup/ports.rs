@@ -41,7 +41,13 @@ impl ClientPorts {
         http_descriptors: u64,
     ) -> Result<(ClientPorts, Receiver<Command>), StartError> {
         let Context { server, core, metrics, io_threads, .. } = context.clone();
-        let (polls, handles) = (0..io_threads).map(|_| io_poller()).collect::<io::Result<_>>()?;
+        let pollers = (0..io_threads).map(|_| io_poller()).collect::<io::Result<_>>();
+        let (polls, handles) = pollers.map_err(|error| {
+            let text = format!(
+                "cannot set up {io_threads} I/O threads: {error}. Lower nio.numSelectorThreads or raise ulimit -n"
+            );
+            io::Error::new(error.kind(), text)
+        })?;
         let plain_mode = if options.port_unification { TlsMode::Either } else { TlsMode::None };
         let plain = bind_listener(&options, options.client_address, plain_mode)?;
         let secure = bind_listener(&options, options.secure_client_address, TlsMode::Tls)?;
