@@ -1,8 +1,8 @@
 //! The socket side of a client connection: buffering, back-pressure and teardown. Its protocol state is in `protocol`.
 //!
 //! Each turn has three steps: drain the outbox, process the requests that may proceed, write once. Its work is bounded, so
-//! a busy connection delays the thread's others only briefly. A request that must wait stays in `pending`, and reading pauses. A client that does not read its
-//! responses is not served further, which bounds its buffers.
+//! a busy connection delays the thread's others only briefly. A request that must wait stays in `pending`, and reading pauses.
+//! A client that does not read its responses is not served further, which bounds its buffers.
 
 use super::accept;
 use super::io_thread::{Buffers, READ_BYTES};
