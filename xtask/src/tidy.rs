@@ -17,6 +17,7 @@ const EDGES: &[(&str, &[&str])] = &[
     ("oxkeeper-zab", &["types", "proto"]),
     ("oxkeeper-replica", &["types", "proto", "tree", "zab"]),
     ("oxkeeper-storage", &["types", "proto", "tree"]),
+    ("oxkeeper-incident", &["types", "proto", "tree", "storage", "export"]),
     ("oxkeeper-client", &["types", "proto", "tls", "sasl"]),
     ("oxkeeper-recipes", &["client"]),
     ("oxkeeper-tls", &[]),
@@ -29,14 +30,17 @@ const EDGES: &[(&str, &[&str])] = &[
         "oxkeeper-server",
         &[
             "machine", "peer", "tls", "sasl", "config", "replica", "storage", "proto", "types", "tree", "zab",
-            "client", "launcher",
+            "client", "incident", "launcher",
         ],
     ),
     // `tree` for the text of a quota.
     ("oxkeeper-cli", &["client", "recipes", "export", "config", "tree", "types"]),
     // `config` for the Commons CLI parser.
     ("oxkeeper-tools", &["config", "storage", "tree", "proto", "types"]),
-    ("oxkeeper-backup", &["peer", "machine", "export", "client", "config", "storage", "tree", "proto", "types"]),
+    (
+        "oxkeeper-backup",
+        &["peer", "machine", "incident", "export", "client", "config", "storage", "tree", "proto", "types"],
+    ),
     // `storage` for the names and the lock of a data directory.
     ("oxkeeper-scripts", &["client", "config", "storage", "tls", "types"]),
     // `proto` for the peers that its tests play, `recipes` for tests against its server.
@@ -44,7 +48,7 @@ const EDGES: &[(&str, &[&str])] = &[
         "oxkeeper",
         &[
             "server", "machine", "backup", "cli", "tools", "scripts", "tls", "sasl", "zab", "config", "types",
-            "client", "proto", "recipes", "launcher",
+            "client", "proto", "recipes", "incident", "launcher",
         ],
     ),
     ("oxkeeper-compat", &["client", "recipes", "proto", "types", "storage", "tree", "launcher"]),

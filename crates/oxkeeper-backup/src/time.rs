@@ -1,6 +1,6 @@
-//! Wall-clock times and durations, as users type and read them.
+//! Wall-clock times, as the archive stores them and users read them.
 
-use jiff::{Span, SpanRelativeTo, Timestamp};
+use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::time::Duration;
@@ -24,26 +24,6 @@ impl fmt::Display for Time {
         match Timestamp::from_millisecond(self.0) {
             Ok(time) => write!(f, "{time:.3}"),
             Err(_) => write!(f, "{} ms after 1970", self.0),
-        }
-    }
-}
-
-pub fn parse_duration(text: &str) -> Result<Duration, &'static str> {
-    let span = text.parse::<Span>().and_then(|span| span.to_duration(SpanRelativeTo::days_are_24_hours()));
-    let duration = span.and_then(Duration::try_from).ok().filter(|duration| !duration.is_zero());
-    duration.ok_or("expected a positive duration such as 500ms, 30s, 15m, 12h or 7d")
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn durations_are_positive_and_have_a_unit() {
-        assert_eq!(parse_duration("7d"), Ok(Duration::from_secs(7 * 86_400)));
-        assert_eq!(parse_duration("1h30m"), Ok(Duration::from_secs(5400)));
-        for text in ["", "7", "0s", "-1h", "1 month", "99999999999999999999d"] {
-            assert!(parse_duration(text).is_err(), "{text}");
         }
     }
 }

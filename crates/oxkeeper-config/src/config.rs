@@ -47,6 +47,8 @@ pub struct ServerConfig {
     pub oracle_path: Option<PathBuf>,
     /// `keepConnectionsOnLeaderLoss`
     pub keep_connections: bool,
+    /// `incidentCommands`
+    pub incident_commands: bool,
     /// Neither `snapCount` nor `snapSizeLimitInKb` is set.
     pub proportional_snapshots: bool,
     pub session_secret: Option<SessionSecret>,
@@ -103,6 +105,7 @@ impl ServerConfig {
             slow_request_threshold: Duration::from_millis(checked(r.int("slowRequestThresholdMs")?)),
             oracle_path: oracle_path(r, base.ensemble.as_ref())?,
             keep_connections: r.flag("keepConnectionsOnLeaderLoss")?,
+            incident_commands: r.flag("incidentCommands")?,
             proportional_snapshots: !r.is_set("snapCount") && !r.is_set("snapSizeLimitInKb"),
             session_secret: SessionSecret::read(r)?,
             client_crl_file: r.path("ssl.crl.location"),

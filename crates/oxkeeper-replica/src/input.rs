@@ -37,6 +37,9 @@ pub enum Event {
     },
     /// Start a leader transfer for an authorised caller. The response is [`crate::Signals::transfer_result`].
     TransferLeadership(TransferGoal),
+    /// End a session for an authorised caller, as if it had expired. It has no effect during a change of leader, so the
+    /// caller repeats it until the session is gone.
+    KillSession(SessionId),
 }
 
 impl From<Input> for Event {

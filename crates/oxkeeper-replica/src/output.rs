@@ -36,6 +36,8 @@ pub struct Signals {
     pub finished_commands: Vec<FinishedCommand>,
     /// For the log and the metrics, in order.
     pub failover_events: Vec<FailoverEvent>,
+    /// The number of sessions that this server has expired.
+    pub sessions_expired: usize,
 }
 
 /// Work for the disk, the sockets and the logs. Released programs build it with struct literals: new fields belong in

@@ -182,6 +182,12 @@ impl Replica {
             (Event::TransferLeadership(goal), _) => {
                 cx.signals.transfer_result = self.request_transfer(cx.now, goal, None, cx.out)
             }
+            (Event::KillSession(session), _) => {
+                let upstream = self.upstream();
+                if let Some(close) = self.service.clients.kill(cx, session, upstream) {
+                    self.propose_own(cx, close);
+                }
+            }
             (Event::DiskRoom(room), ensemble) => {
                 service.space.set_room(room);
                 if let Some(ensemble) = ensemble {

@@ -3,7 +3,6 @@
 mod data_dir;
 pub mod point;
 mod subtree;
-mod time_formats;
 
 use crate::archive::Archive;
 use crate::error::{Result, exit_code};

@@ -1,6 +1,5 @@
 //! Resolves `--at` to a tree. A point that the archive does not cover is refused, never rounded.
 
-use super::time_formats;
 use crate::archive::manifest::{Segment, parse_zxid};
 use crate::archive::{Archive, replay};
 use crate::console::note;
@@ -22,7 +21,8 @@ impl FromStr for Point {
     type Err = String;
 
     fn from_str(text: &str) -> std::result::Result<Point, String> {
-        let time = || time_formats::parse(text, &Zoned::now()).map(|time| Point::Time(Time(time.as_millisecond())));
+        let time =
+            || oxkeeper_incident::time::parse(text, &Zoned::now()).map(|time| Point::Time(Time(time.as_millisecond())));
         parse_zxid(text.trim()).map_or_else(time, |zxid| Ok(Point::Zxid(zxid)))
     }
 }

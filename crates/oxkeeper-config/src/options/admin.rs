@@ -110,6 +110,11 @@ pub(super) const ROWS: &[OptionDef] = &[
         long(Unit::Ms, 0, crate::config::SLOW_REQUEST_MS_DEFAULT),
         "Log requests that take at least this long, with the time of each stage; 0 disables the log. Difference: Oxkeeper only.",
     ),
+    g(
+        "incidentCommands",
+        flag(true),
+        "Serve `top clients`, `sessions`, `kill-session`, `changes`, `events` and the like, and keep the records that they need. Difference: Oxkeeper only.",
+    ),
     z("jvm.pause.monitor", flag(false), "Detect and log pauses of the server process."),
     z("jvm.pause.info-threshold.ms", long(Unit::Ms, 0, 1000), "Log longer pauses at INFO level."),
     z("jvm.pause.warn-threshold.ms", long(Unit::Ms, 0, 10_000), "Log longer pauses at WARN level."),

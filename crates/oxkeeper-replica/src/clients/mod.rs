@@ -334,7 +334,23 @@ impl Clients {
         local.iter().for_each(|session| self.sessions.end(*session, CloseReason::SessionExpired, cx.out));
         let global = if self.is_primary() { self.sessions.expire_global(cx.now.monotonic) } else { Vec::new() };
         self.counters.sessions_expired += (local.len() + global.len()) as u64;
+        cx.signals.sessions_expired += local.len() + global.len();
         global
+    }
+
+    /// Ends a session ahead of its timeout. Returns the closeSession if this server must propose it.
+    pub fn kill(&mut self, cx: &mut Step, session: SessionId, upstream: Option<Upstream>) -> Option<OwnWrite> {
+        if self.is_holding() {
+            return None;
+        }
+        let close = OwnWrite::new(session, OpCode::CloseSession, Bytes::new());
+        match self.forwards_to(upstream) {
+            _ if self.is_local(session) => self.sessions.end(session, CloseReason::SessionExpired, cx.out),
+            // Every leader accepts a closeSession from any of its learners.
+            Some(upstream) if is_replicated(cx.tree, session) => self.forward_own(upstream, close, cx.out),
+            _ => return (self.is_primary() && self.sessions.open(session).is_some()).then_some(close),
+        }
+        None
     }
 
     pub fn next_deadline(&self) -> Option<Millis> {

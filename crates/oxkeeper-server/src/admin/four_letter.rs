@@ -23,6 +23,11 @@ pub fn answer(reporter: &Reporter, info: &ServerInfo, word: Word, mask: Option<i
     if !info.four_letter_words.contains(&word) {
         return format!("{} is not executed because it is not in the whitelist.\n", word.text());
     }
+    answer_unlisted(reporter, info, word, mask)
+}
+
+/// Ignores the allowlist, which restricts the client port only.
+pub(crate) fn answer_unlisted(reporter: &Reporter, info: &ServerInfo, word: Word, mask: Option<i64>) -> String {
     let needs_server = !matches!(word, Word::Ruok | Word::Envi | Word::Gtmk | Word::Stmk | Word::Isro);
     if needs_server && !reporter.is_serving() {
         return NOT_SERVING.into();

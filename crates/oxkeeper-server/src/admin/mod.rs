@@ -2,6 +2,7 @@
 
 mod catalogue;
 pub mod four_letter;
+pub(crate) mod incident;
 pub(crate) mod mntr;
 pub(crate) mod prometheus;
 pub mod report;

@@ -1,11 +1,13 @@
-//! Updates the metrics and the slow-request log for the requests that a connection took in one pass.
+//! Updates the metrics, the traffic samples and the slow-request log for the requests that a connection took in one pass.
 
 use super::connection::Connection;
 use super::port::ClientPort;
 use crate::observability::metrics::histogram::OpCounts;
 use crate::observability::metrics::{IoMetrics, bump};
-use crate::observability::slow_log::{RequestLabel, SlowRequest};
+use crate::observability::slow_log::{RequestLabel, SlowRequest, path_of};
+use crate::observability::traffic::{Sample, Sampler, sample_path};
 use crate::util::clock::millis_between;
+use crate::util::lock::lock;
 use oxkeeper_proto::client::AuthRequest;
 use oxkeeper_proto::jute::Reader;
 use oxkeeper_replica::output::Mode;
@@ -21,6 +23,16 @@ pub(super) struct Tally<'a> {
     reads: u64,
     read_ops: OpCounts,
     first_read: Option<(OpCode, Xid, &'a [u8])>,
+    /// The cost of all reads, by which the samples share the time of the pass.
+    cost: usize,
+    samples: Vec<SampledRead<'a>>,
+}
+
+struct SampledRead<'a> {
+    request: ReadRequest<'a>,
+    response_bytes: usize,
+    cost: usize,
+    weight: f64,
 }
 
 impl<'a> Tally<'a> {
@@ -29,6 +41,15 @@ impl<'a> Tally<'a> {
         self.reads += 1;
         self.read_ops.add(op);
         self.first_read.get_or_insert((op, xid, body));
+    }
+
+    #[inline]
+    pub fn sample(&mut self, sampler: &mut Sampler, request: ReadRequest<'a>, response_bytes: usize, work: usize) {
+        let cost = Sampler::cost(response_bytes + work);
+        self.cost += cost;
+        if let Some(weight) = sampler.weigh(cost) {
+            self.samples.push(SampledRead { request, response_bytes, cost, weight });
+        }
     }
 }
 
@@ -56,10 +77,35 @@ impl Connection {
         self.account_reads(port, tally, arrived, start);
     }
 
-    pub(super) fn account_large_read(&self, port: &ClientPort, request: ReadRequest, (arrived, start): (u64, u64)) {
-        let mut tally = Tally::default();
+    /// A large read is always a sample.
+    pub(super) fn account_large_read(
+        &self,
+        port: &ClientPort,
+        request: ReadRequest,
+        response_bytes: usize,
+        (arrived, start): (u64, u64),
+    ) {
+        let samples = vec![SampledRead { request, response_bytes, cost: 1, weight: 1.0 }];
+        let mut tally = Tally { cost: 1, samples, ..Tally::default() };
         tally.read(request.op, request.xid, request.body);
         self.account_reads(port, &tally, arrived, start);
+    }
+
+    #[cold]
+    fn account_samples(&self, port: &ClientPort, tally: &Tally, start: u64, end: u64) {
+        let Some(client) = lock(&self.link.client).clone() else { return };
+        for read in tally.samples.iter().filter(|read| read.request.op != OpCode::Ping) {
+            let ReadRequest { op, body, .. } = read.request;
+            port.metrics.traffic.add(Sample {
+                at: end,
+                client: client.clone(),
+                path: sample_path(path_of(op, body).unwrap_or_default()),
+                is_write: false,
+                weight: read.weight,
+                bytes: body.len() + read.response_bytes,
+                micros: end.saturating_sub(start) as f64 * read.cost as f64 / tally.cost as f64,
+            });
+        }
     }
 
     fn account_reads(&self, port: &ClientPort, tally: &Tally, arrived: u64, start: u64) {
@@ -80,6 +126,9 @@ impl Connection {
             if arrived < start {
                 metrics.requests.delayed_read_batch.add(reads);
             }
+        }
+        if !tally.samples.is_empty() {
+            self.account_samples(port, tally, start, end.micros);
         }
         if port.metrics.slow_log.is_slow(total) {
             let slow = SlowRequest {

@@ -11,6 +11,7 @@ use super::port::ClientPort;
 #[doc(hidden)]
 pub use super::protocol::Phase;
 use super::protocol::Protocol;
+use super::query::PendingQuery;
 use super::requests::{End, is_held};
 use super::sasl::Exchange;
 use crate::observability::metrics::bump;
@@ -53,6 +54,7 @@ pub struct Connection {
     sender_is_lent: bool,
     pub(super) protocol: Protocol,
     pub(super) sasl: Exchange,
+    pub(super) query: Option<PendingQuery>,
     /// The round of the core that the next read waits for, because earlier commits are not applied yet.
     pub(super) waits_for: Option<u64>,
     /// Input that has not been processed yet.
@@ -103,6 +105,7 @@ impl Connection {
             protocol: Protocol::new(peer.ip(), port.options.frame_bytes_max, now.monotonic)
                 .with_sasl(port.sasl.is_some()),
             sasl: Exchange::NotStarted,
+            query: None,
             waits_for: None,
             pending: Vec::new(),
             is_settled,
@@ -278,12 +281,19 @@ impl Connection {
                     self.link.figures.session.store(session.0, Relaxed);
                     self.link.figures.timeout_ms.store(timeout.0 as i32, Relaxed);
                     lock(&port.serving.watches).open(self.link.conn, session, self.protocol.ids().clone());
+                    port.serving.identify(&self.link, session, self.protocol.ids());
                 }
                 Notice::Done => return Err(End::Quiet),
                 Notice::Close(reason) => return Err(close_text(port, reason)),
             }
         }
         Ok(())
+    }
+
+    /// Passes the client's new identities on to everything that keeps a copy.
+    pub(super) fn on_authenticated(&self, port: &ClientPort) {
+        lock(&port.serving.watches).set_auth(self.link.conn, self.protocol.ids().clone());
+        port.serving.identify(&self.link, self.protocol.session(), self.protocol.ids());
     }
 
     /// Processes input that was buffered earlier.

@@ -7,6 +7,7 @@ use super::host::{GUESTS, Host};
 use super::large_read::LargeReads;
 use super::port::{ClientPort, Inbox};
 use crate::observability::metrics::bump;
+use crate::observability::traffic::Sampler;
 use crate::shared::core_queue::CoreEvent;
 use crate::shared::hosting::LoadMeter;
 use crate::util::lock::lock;
@@ -63,6 +64,7 @@ pub(crate) struct Buffers {
     /// Packs the bodies of submitted requests.
     pub bodies: Arena,
     pub large_reads: LargeReads,
+    pub sampler: Sampler,
     /// Closed connections whose watches are removed in slices.
     pub unwatching: VecDeque<ConnId>,
 }

@@ -118,7 +118,7 @@ impl Connection {
                 let (read, bytes) = (&running.read, chunks.iter().map(Vec::len).sum());
                 chunks.into_iter().for_each(|chunk| self.sender.queue(chunk));
                 self.record_read(port, read.request(), done, read.zxid(), bytes);
-                self.account_large_read(port, read.request(), running.times);
+                self.account_large_read(port, read.request(), bytes, running.times);
             }
             Slice::ViewLost => {
                 return Err(End::Because("the leader replaced this server's data during a large read".into()));

@@ -10,6 +10,7 @@ pub mod io_thread;
 mod large_read;
 pub mod port;
 mod protocol;
+mod query;
 mod requests;
 pub(crate) mod sasl;
 pub mod sender;

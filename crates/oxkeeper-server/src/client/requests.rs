@@ -68,6 +68,7 @@ impl Connection {
     ) -> Result<usize, End> {
         let start = port.serving.clock.micros();
         let now = to_millis(start);
+        scratch.sampler.advance(start);
         let mut reading = Reading::default();
         let (mut consumed, submitted_before) = (0, scratch.submitted.len());
         let result = loop {
@@ -146,6 +147,7 @@ impl Connection {
         metrics.requests.token_deficit.add(deficit.max(0) as u64);
         bump(&metrics.requests.resume_requests, u64::from(request.session != SessionId::NONE));
         self.known_to_core = true;
+        port.serving.identify(&self.link, SessionId::NONE, self.protocol.ids());
         let op = OpCode::CreateSession.number();
         self.submitted(port, InCore { xid: Xid(0), op, since: now, large_bytes: 0 }, 0);
         scratch.submitted.push(CoreEvent::Opened(self.link.clone(), request));
@@ -173,6 +175,11 @@ impl Connection {
         match action.map_err(|error| self.reject(port, &error))? {
             Action::Read(op) => self.read(port, scratch, (op, request), reading, out),
             Action::Submit(op) => {
+                if op == OpCode::Sync
+                    && let Some(is_complete) = self.take_query(port, &request, out)
+                {
+                    return Ok(is_complete);
+                }
                 if port.serving.options.eager_acl_check && self.may_respond_locally() {
                     if !self.lock_state(port, reading, out)? {
                         return Ok(false);
@@ -185,7 +192,7 @@ impl Connection {
             }
             Action::Authenticated => {
                 self.account_auth(port, request.body);
-                lock(&port.serving.watches).set_auth(self.link.conn, self.protocol.ids().clone());
+                self.on_authenticated(port);
                 Ok(true)
             }
             Action::Sasl => self.take_sasl(port, &request, out),
@@ -194,7 +201,7 @@ impl Connection {
     }
 
     /// Whether a response written now would not overtake one that the core still owes.
-    fn may_respond_locally(&self) -> bool {
+    pub(super) fn may_respond_locally(&self) -> bool {
         self.sender.order.may_take(Class::Here, false)
     }
 
@@ -283,6 +290,7 @@ impl Connection {
         };
         self.work += work;
         reading.tally.read(op, xid, body);
+        reading.tally.sample(&mut scratch.sampler, request, out.len() - start, work);
         self.record_read(port, request, done, state.tree.last_processed(), out.len() - start);
         Ok(true)
     }

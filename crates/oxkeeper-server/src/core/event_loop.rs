@@ -6,6 +6,7 @@ use crate::core::probe::{Connections, Probe};
 use crate::core::replica::CoreReplica;
 use crate::core::transfer::Transfers;
 use crate::observability::audit_log::AuditQueue;
+use crate::observability::journal::Kind;
 use crate::observability::metrics::{Metrics, bump};
 use crate::peer::outputs::Peers;
 use crate::persistence::disk_thread::DiskQueue;
@@ -73,6 +74,8 @@ pub(crate) struct EventLoop<R = Replica> {
     /// The first transaction after which the digest differed.
     first_mismatch: Option<Zxid>,
     refuses_growth: bool,
+    /// In the current round.
+    began_serving: bool,
 }
 
 impl<R: CoreReplica + 'static> EventLoop<R> {
@@ -92,6 +95,7 @@ impl<R: CoreReplica + 'static> EventLoop<R> {
             digest_log: RateLog::new(DIGEST_LOG_INTERVAL),
             first_mismatch: None,
             refuses_growth: false,
+            began_serving: false,
             share,
         }
     }
@@ -128,13 +132,7 @@ impl<R: CoreReplica + 'static> EventLoop<R> {
                 CoreEvent::Input(input) => {
                     match &input {
                         Input::Disconnected { conn } => drop(self.links.remove(conn)),
-                        Input::Tick => self.transfers.start(
-                            &self.share.queue.transfer,
-                            &mut self.replica,
-                            &state,
-                            now,
-                            &mut self.effects,
-                        ),
+                        Input::Tick => self.open_mailboxes(&state, now),
                         Input::Submit(request) => submitted_bytes += request.body.len(),
                         _ => {}
                     }
@@ -187,6 +185,14 @@ impl<R: CoreReplica + 'static> EventLoop<R> {
         is_last
     }
 
+    /// Takes the operators' requests, for which other threads queue a tick.
+    fn open_mailboxes(&mut self, state: &State, now: Now) {
+        let EventLoop { replica, effects, transfers, share, .. } = self;
+        transfers.start(&share.queue.transfer, replica, state, now, effects);
+        let kills = take(&mut *lock(&share.serving.history.incidents.kills));
+        kills.into_iter().for_each(|session| replica.handle(state, now, Event::KillSession(session), effects));
+    }
+
     /// Passes the events that precede a round's inputs. The oracle is read only now, after those inputs have arrived, so
     /// that a process that was paused cannot act on a revoked authorisation.
     fn begin_round(&mut self, state: &State, now: Now) {
@@ -222,13 +228,33 @@ impl<R: CoreReplica + 'static> EventLoop<R> {
 
     fn log_refusals(&mut self) {
         let refuses = self.replica.refuses_growth();
-        match (std::mem::replace(&mut self.refuses_growth, refuses), refuses) {
-            (false, true) => tracing::error!(
-                "refusing creates and updates with NotReadOnly (-119), because the disk is full on this server, the \
-                 leader or too many followers. Reads, deletes and sessions continue"
-            ),
-            (true, false) => tracing::info!("no longer refusing creates and updates"),
-            _ => {}
+        if std::mem::replace(&mut self.refuses_growth, refuses) == refuses {
+            return;
+        }
+        let text = if refuses {
+            "refusing creates and updates with NotReadOnly (-119), because the disk is full on this server, the leader or too \
+             many followers. Reads, deletes and sessions continue"
+        } else {
+            "no longer refusing creates and updates"
+        };
+        if refuses {
+            tracing::error!("{text}")
+        } else {
+            tracing::info!("{text}")
+        }
+        self.share.serving.history.incidents.journal.note(Kind::DiskFull, text);
+    }
+
+    /// Runs at the end of a round, without a lock.
+    fn report_incidents(&mut self) {
+        let incidents = &self.share.serving.history.incidents;
+        if self.effects.signals.sessions_expired > 0 {
+            incidents.journal.expired.fetch_add(take(&mut self.effects.signals.sessions_expired), Relaxed);
+        }
+        if take(&mut self.began_serving)
+            && let Some(service) = incidents.service()
+        {
+            service.on_serving();
         }
     }
 
@@ -353,6 +379,7 @@ impl<R: CoreReplica + 'static> EventLoop<R> {
                 Control::Close { conn, reason } => (conn, Notice::Close(reason)),
                 Control::Serve { mode } => {
                     self.share.serving.mode.set(mode);
+                    self.began_serving = !matches!(mode, Mode::Looking | Mode::ReadOnly);
                     self.share.metrics.core.proposals.reset();
                     // Connections wait while there is no leader.
                     links.iter().for_each(|(conn, link)| dirty[link.thread].push(*conn));
@@ -403,6 +430,7 @@ impl<R: CoreReplica + 'static> Core for EventLoop<R> {
         for event in self.effects.signals.failover_events.drain(..) {
             self.share.metrics.quorum.failovers.record(event);
         }
+        self.report_incidents();
         self.share.queue.rounds.end(|(thread, conn)| self.dirty[thread].push(conn));
         self.wake_connections();
         is_last

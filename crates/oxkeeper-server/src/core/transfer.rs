@@ -3,13 +3,14 @@
 use crate::core::event_loop::CoreShare;
 use crate::core::replica::CoreReplica;
 use crate::observability::audit_log::{AdminOperation, AdminRequest};
+use crate::observability::journal::{self, Kind};
 use crate::shared::transfer::TransferMailbox;
 use crate::util::lock::lock;
 use oxkeeper_machine::sync::atomic::Ordering::{Relaxed, SeqCst};
 use oxkeeper_machine::sync::mpsc::Sender;
 use oxkeeper_replica::transfer::{FinishedCommand, TransferEvent, TransferResult};
 use oxkeeper_replica::{Effects, Event, Now, Signals, State};
-use oxkeeper_types::Millis;
+use oxkeeper_types::{Millis, ServerId};
 use std::collections::VecDeque;
 
 /// Held writes are proposed at once, so those of all servers together must fit a follower's send queue.
@@ -21,6 +22,8 @@ pub(super) struct Transfers {
     callers: VecDeque<Sender<TransferResult>>,
     results: Vec<TransferResult>,
     paused_at: Millis,
+    /// Of the transfer that has paused writes.
+    target: Option<ServerId>,
     /// Bytes that clients submitted during the current pause.
     held_bytes: Option<usize>,
 }
@@ -57,9 +60,16 @@ impl Transfers {
         for event in signals.transfer_events.drain(..) {
             replica.observe_transfer(event);
             let paused_ms = (now.monotonic - self.paused_at).0;
+            if matches!(event, TransferEvent::Resumed | TransferEvent::Disconnected)
+                && let Some(ServerId(target)) = self.target.take()
+            {
+                let text = format!("a leader transfer to server {target} paused writes");
+                let pause = journal::Event::lasting(Kind::Transfer, paused_ms, text);
+                share.serving.history.incidents.journal.record(journal::Event { leader: Some(target), ..pause });
+            }
             match event {
                 TransferEvent::Paused { target } => {
-                    self.paused_at = now.monotonic;
+                    (self.paused_at, self.target) = (now.monotonic, Some(target));
                     self.held_bytes.get_or_insert(0);
                     mailbox.is_target.store(target == share.serving.options.server, SeqCst);
                     tracing::info!("leader transfer to server {}: pausing writes", target.0);

@@ -6,6 +6,7 @@ use super::connection::Caller;
 use super::response::Failure;
 use crate::client::Identity;
 use crate::observability::audit_log::{AdminOperation, AdminRequest};
+use crate::shared::incidents::has_all_permissions;
 use crate::util::clock::Clock;
 use axum::http::request::Parts;
 use axum::http::{StatusCode, header};
@@ -24,8 +25,8 @@ pub(super) struct Guarded {
 
 pub(super) struct Access {
     pub result: Result<(), Failure>,
-    /// For the audit log: the caller's address, and the identities that it presented.
-    ids: Vec<Id>,
+    /// The caller's address, and the identities that it presented.
+    pub ids: Vec<Id>,
 }
 
 impl Access {
@@ -110,8 +111,7 @@ fn require_admin(app: &App, acl: &[Acl], ids: &[Id]) -> Result<(), Refusal> {
     let (options, commands) = (&app.backend.reporter.serving.options, &app.options.commands);
     let forbidden =
         |text: &str, cause: &str| Refusal { response: Failure::new(StatusCode::FORBIDDEN, text), cause: cause.into() };
-    let grants = |permission| auth::allowed(options, Some(acl), permission, ids);
-    if ![Perms::READ, Perms::WRITE, Perms::CREATE, Perms::DELETE, Perms::ADMIN].into_iter().all(grants) {
+    if !has_all_permissions(options, acl, ids) {
         return Err(forbidden("Not authorized", "the identity does not have all permissions on /"));
     }
     // With both off, ZooKeeper's AdminServer has no disruptive command for anonymous callers. Ours must not add one.

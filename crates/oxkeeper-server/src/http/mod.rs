@@ -19,8 +19,8 @@ mod unsent;
 pub(crate) use listener::descriptors_needed;
 pub use options::HttpOptions;
 
-use crate::admin::ServerInfo;
 use crate::admin::report::Reporter;
+use crate::admin::{ServerInfo, incident};
 use crate::observability::audit_log::AuditQueue;
 use crate::peer::shared::PeerShared;
 use crate::shared::history::StorageContext;
@@ -38,6 +38,7 @@ const WORKERS: usize = 3;
 pub(crate) struct Backend {
     pub reporter: Arc<Reporter>,
     pub info: ServerInfo,
+    pub incidents: Arc<incident::Service>,
     pub storage: StorageContext,
     pub peers: Option<Arc<PeerShared>>,
     pub audit: Option<Arc<AuditQueue>>,
@@ -113,6 +114,12 @@ impl HttpServer {
                 && let Some(port) = listener::spawn(&app, endpoint, routes::admin(&app))
             {
                 admin_port = Some(port);
+                if app.options.console.is_some() {
+                    app.backend
+                        .incidents
+                        .console
+                        .get_or_init(|| (if endpoint.plaintext { "http" } else { "https" }, port));
+                }
                 // ZooKeeper's text, which scripts wait for.
                 let (host, url) = (endpoint.address.host(), &app.options.commands.command_url);
                 tracing::info!("Started AdminServer on address {host}, port {port} and command URL {url}");

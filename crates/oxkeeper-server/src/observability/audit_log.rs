@@ -56,6 +56,7 @@ pub(crate) struct AdminRequest {
 pub(crate) enum AdminOperation {
     MoveLeader { target: Option<ServerId> },
     ShedConnections { percentage: Option<u64> },
+    KillSession { target: Option<SessionId> },
 }
 
 /// A lifecycle event of the server.
@@ -287,6 +288,7 @@ impl Lines {
         request.auth.iter().find(|id| id.scheme == "ip").iter().for_each(|ip| field("ip", &ip.id, out));
         let (operation, key, argument) = match request.operation {
             AdminOperation::MoveLeader { target } => ("moveLeader", "target", target.map(|id| id.0.to_string())),
+            AdminOperation::KillSession { target } => ("killSession", "target", target.map(|id| id.to_string())),
             AdminOperation::ShedConnections { percentage } => {
                 ("shedConnections", "percentage", percentage.map(|percentage| percentage.to_string()))
             }

@@ -84,9 +84,14 @@ impl RequestLabel {
         path[..kept].copy_from_slice(&full[..kept]);
         RequestLabel { op, session, xid, path_length: full.len(), path }
     }
+
+    /// The path, or its longest ancestor that was kept whole.
+    pub fn path(&self) -> &[u8] {
+        super::traffic::within(&self.path[..self.path_length.min(PATH_BYTES_MAX)], self.path_length)
+    }
 }
 
-pub(super) fn path_of(op: OpCode, body: &[u8]) -> Option<&[u8]> {
+pub(crate) fn path_of(op: OpCode, body: &[u8]) -> Option<&[u8]> {
     const MULTI_HEADER_BYTES: usize = 9;
     let start = match op {
         OpCode::Reconfig | OpCode::SetWatches | OpCode::SetWatches2 => return None,

@@ -4,6 +4,7 @@
 
 use super::link::{PeerLink, Side};
 use super::shared::PeerShared;
+use crate::observability::journal::Kind;
 use crate::shared::core_queue::CoreEvent;
 use crate::shared::member_history::{MemberState, Repair};
 use crate::util::lock::lock;
@@ -62,6 +63,7 @@ impl PeerShared {
         let is_new = self.server.history.member.update(|state| state.request_repair(repair, why));
         if is_new {
             tracing::error!("{why}. {advice}");
+            self.server.history.incidents.journal.note(Kind::Repair, format!("{why}. {advice}"));
             self.core.put_one(CoreEvent::Input(Input::Tick));
         }
         is_new

@@ -5,8 +5,8 @@
 //! [`oxkeeper_storage::recovery::gap`] decides what may be written back, and where.
 
 use super::address::Place;
-use super::restore_poll;
 use super::shared::PeerShared;
+use super::{queries, restore_poll};
 use crate::util::supervisor::FailureKind;
 use oxkeeper_machine::net::TcpStream;
 use oxkeeper_machine::sync::atomic::Ordering::SeqCst;
@@ -115,6 +115,9 @@ fn query_at(shared: &PeerShared, place: &Place, hole: &Hole) -> io::Result<Vec<b
 pub fn answer(shared: &Arc<PeerShared>, socket: TcpStream, address: SocketAddr, after: Zxid, before: Zxid) {
     if (after, before) == restore_poll::QUERY {
         return restore_poll::respond(shared, &socket);
+    }
+    if (after, before) == queries::QUERY {
+        return queries::respond(shared, socket, address);
     }
     if shared.is_answering.swap(true, SeqCst) {
         return tracing::info!("refused a repair request from {address}: another one is in progress");

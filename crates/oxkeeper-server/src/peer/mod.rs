@@ -16,6 +16,8 @@
 //! | [`snapshot_receiver`] | Receives a leader's snapshot |
 //! | [`history_reader`] | Reads the log for a lagging learner |
 //! | [`lost_txns`] | Repairs a gap in a member's log |
+//! | `queries` | Incident queries between members |
+//! | `role_events` | Records elections and membership changes |
 //! | `history_gate` | Refuses peers of another history |
 //! | `digest_audit` | Compares digests with the voters |
 //! | [`directory`] | The members' current addresses |
@@ -46,8 +48,10 @@ pub mod options;
 pub mod oracle;
 pub mod outputs;
 pub mod poll_thread;
+pub(crate) mod queries;
 pub(crate) mod restore_barrier;
 pub(crate) mod restore_poll;
+mod role_events;
 pub mod shared;
 pub mod snapshot_receiver;
 

@@ -1,8 +1,10 @@
 //! Executes the replica's peer outputs. It runs as part of the core.
 
 use super::oracle::OracleFile;
+use super::role_events::RoleEvents;
 use super::shared::{PeerShared, Stage};
 use super::{history_reader, learner_dial};
+use crate::observability::journal::Kind;
 use crate::observability::metrics::{SummaryView, bump};
 use crate::shared::core_queue::CoreEvent;
 use crate::util::clock::Clock;
@@ -43,6 +45,7 @@ pub struct Peers {
     rng: Rng,
     clock: Clock,
     skipped_txn_log: RateLog,
+    events: RoleEvents,
 }
 
 fn frame(notification: &Notification) -> Vec<u8> {
@@ -84,6 +87,7 @@ impl Peers {
         warn_of_overridden_membership(&shared);
         Peers {
             observed: None,
+            events: RoleEvents::new(shared.options.me),
             oracle: shared.oracle_path.clone().map(OracleFile::new),
             shared,
             frames: BTreeMap::new(),
@@ -109,6 +113,7 @@ impl Peers {
             .history
             .member
             .update(|state| state.on_membership(&members.active, members.proposed.as_ref()));
+        self.events.on_membership(&self.shared.server.history, &members.active);
         let me = members.active.member(self.shared.options.me).filter(|me| !me.client_from_static);
         let client = me.and_then(|me| me.client.clone());
         let (before, now) = (self.shared.directory.get(), self.shared.directory.get().with(&members));
@@ -150,6 +155,7 @@ impl Peers {
                     }
                 }
                 PeerOutput::CloseLink { link, why } => {
+                    self.events.on_link_closed(&why);
                     if let Some(open) = lock(&self.shared.links).remove(&link) {
                         let start = Instant::now();
                         open.close(&why);
@@ -169,6 +175,7 @@ impl Peers {
                 PeerOutput::Tell(notice) => self.log_notice(notice),
             }
         }
+        self.events.link_end = None;
         self.flush(last);
     }
 
@@ -191,10 +198,12 @@ impl Peers {
     fn log_notice(&mut self, notice: Notice) {
         match notice {
             Notice::DiskAnswers => tracing::info!("the disk is responding again; rejoining the election"),
-            Notice::DiskSilent => tracing::error!(
-                "the transaction log's disk has not responded for syncLimit ticks, so this server leaves the quorum until it \
-                 does. Check the disk; no acknowledged write is lost"
-            ),
+            Notice::DiskSilent => {
+                let text = "the transaction log's disk has not responded for syncLimit ticks, so this server leaves the quorum until it \
+                            does. Check the disk; no acknowledged write is lost";
+                tracing::error!("{text}");
+                self.shared.server.history.incidents.journal.note(Kind::DiskStall, text);
+            }
             Notice::PassedOver { zxid } => {
                 let text = format!(
                     "skipped a failed transaction that reuses zxid {zxid}. ZooKeeper 3.9.0 to 3.9.5 leaders propose these for malformed \
@@ -246,6 +255,7 @@ impl Peers {
     }
 
     fn enter(&mut self, role: RoleChange) {
+        self.events.on_role(&self.shared.server.history, role);
         let member = &self.shared.server.history.member;
         let is_serving = member.update(|state| {
             state.on_role(role);

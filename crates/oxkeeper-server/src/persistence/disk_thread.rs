@@ -8,6 +8,7 @@
 pub use crate::legacy::startup::{EXIT_DISK_FAILED, EXIT_TRUNCATE_FAILED};
 
 use super::replacement::keep_copy;
+use crate::observability::journal::{Event, Kind};
 use crate::observability::metrics::groups::DiskMetrics;
 use crate::observability::metrics::{Metrics, bump};
 use crate::shared::core_queue::{CoreEvent, CoreQueue};
@@ -178,9 +179,14 @@ pub struct DiskThread {
 struct Halted;
 
 impl DiskThread {
+    fn note_repair(&self, text: String) {
+        self.server.history.incidents.journal.note(Kind::Repair, text);
+    }
+
     /// Runs until the queue is stopped, and closes the log unless the server was halted.
     pub fn run(mut self) {
         self.persister.observe(Box::new(SlowSyncs {
+            history: self.server.history.clone(),
             metrics: self.metrics.clone(),
             thread: format!("SyncThread:{}", self.server_id),
             threshold_ms: self.server.files.slow_sync.as_millis(),
@@ -283,6 +289,7 @@ impl DiskThread {
         if done.contains(&Persisted::Healed) {
             self.server.history.member.state().on_healed();
             tracing::warn!("repaired from the leader's snapshot: this server is no longer degraded");
+            self.note_repair("repaired from the leader's snapshot; no longer degraded".into());
         }
         let mut events: Vec<CoreEvent> = done.into_iter().map(|d| CoreEvent::Input(Input::Persisted(d))).collect();
         if self.queue.is_empty() {
@@ -301,6 +308,7 @@ impl DiskThread {
     fn truncate(&mut self, request: Persist) -> Result<(), Halted> {
         let Persist::TruncateLog { zxid } = request else { unreachable!("not a truncation request") };
         tracing::warn!("Truncating log to get in sync with the leader {zxid}");
+        self.note_repair(format!("truncating the uncommitted transactions after {zxid}"));
         let history = self.server.history.clone();
         let _files = history.end_generation();
         self.check_running()?;
@@ -349,7 +357,10 @@ impl DiskThread {
         let _waits = history.space.installing();
         match keep_copy(&self.server, Some(&tree), zxid).and_then(|()| self.persister.install(writer, &trailers, zxid))
         {
-            Ok(file) => tracing::info!("installed the leader's snapshot as {}", file.path.display()),
+            Ok(file) => {
+                tracing::info!("installed the leader's snapshot as {}", file.path.display());
+                self.note_repair(format!("replaced its data with the leader's snapshot at {}", file.zxid));
+            }
             Err(error) => return Err(self.write_failed(&error)),
         }
         self.note_synced();
@@ -360,6 +371,7 @@ impl DiskThread {
 
 /// Logs slow syncs with the text of ZooKeeper's `FileTxnLog.commit`, which alerts match.
 struct SlowSyncs {
+    history: Arc<History>,
     metrics: Arc<Metrics>,
     thread: String,
     threshold_ms: u128,
@@ -378,6 +390,8 @@ impl SyncObserver for SlowSyncs {
         if took_ms > self.threshold_ms {
             bump(&self.metrics.core.slow_syncs, 1);
             tracing::warn!("{}", slow_sync_text(&self.thread, took_ms as u64, file_bytes));
+            let stall = Event::lasting(Kind::DiskStall, took_ms as i64, "a sync of the transaction log was slow");
+            self.history.incidents.journal.record(stall);
         }
     }
 }
@@ -420,7 +434,13 @@ mod tests {
     fn slow_sync_is_counted_and_logged_with_zookeepers_text() {
         let (lines, metrics, log) = (Lines::default(), Arc::new(Metrics::new(1)), Path::new("log.1"));
         let thread = "SyncThread:3".to_owned();
-        let mut syncs = SlowSyncs { metrics: metrics.clone(), thread, threshold_ms: 1000, began: Instant::now() };
+        let mut syncs = SlowSyncs {
+            history: Arc::default(),
+            metrics: metrics.clone(),
+            thread,
+            threshold_ms: 1000,
+            began: Instant::now(),
+        };
         tracing::subscriber::with_default(lines.clone(), || {
             syncs.sync_begins(log);
             syncs.threshold_ms = u128::MAX;

@@ -12,6 +12,7 @@ pub(crate) struct Features {
     pub optional: OptionalFeatures,
     pub topology: Topology,
     pub has_null_metrics: bool,
+    pub incident_commands: bool,
     pub peer_auth: PeerAuth,
     pub client_sasl: Option<ClientSasl>,
 }
@@ -22,6 +23,7 @@ impl Features {
             optional: OptionalFeatures::from_config(config)?,
             topology: Topology::from_config(config),
             has_null_metrics: config.metrics.provider == MetricsProvider::Null,
+            incident_commands: config.incident_commands,
             peer_auth: PeerAuth::new(config)?,
             client_sasl: ClientSasl::from_config(config)?,
         })

@@ -1,5 +1,6 @@
 //! The storage state shared by the threads that write, send and receive transactions and snapshots.
 
+use crate::shared::incidents::Incidents;
 use crate::shared::member_history::MemberHistory;
 use crate::shared::options::FileOptions;
 use crate::shared::space::SpaceState;
@@ -68,6 +69,7 @@ pub struct History {
     files: Mutex<()>,
     pub(crate) member: MemberHistory,
     pub(crate) space: SpaceState,
+    pub(crate) incidents: Incidents,
     pub(crate) startup: std::sync::OnceLock<StartupData>,
 }
 

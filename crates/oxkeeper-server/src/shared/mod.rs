@@ -5,6 +5,7 @@ pub mod connection;
 pub mod core_queue;
 pub mod history;
 pub(crate) mod hosting;
+pub(crate) mod incidents;
 pub(crate) mod member_history;
 pub mod options;
 mod primitives;

@@ -2,6 +2,7 @@
 
 use super::Host;
 use super::ports::ClientPorts;
+use crate::admin::incident;
 use crate::admin::report::Reporter;
 use crate::admin::{self, EnsembleInfo, ServerInfo};
 use crate::client::port::{ClientPort, Command};
@@ -162,16 +163,34 @@ impl Context {
         self.supervisor().spawn("scrub", move || scrub_thread::run(disk, &files.dirs, core, metrics, rate)).map(drop)
     }
 
-    pub fn http_backend(
+    pub fn incident_service(
         &self,
         port: &Arc<ClientPort>,
         info: &ServerInfo,
+        host: &Host<'_>,
+        peers: Option<&Arc<PeerShared>>,
+        audit: Option<&Arc<AuditQueue>>,
+    ) -> Arc<incident::Service> {
+        let Context { server, storage, core, metrics, .. } = self.clone();
+        let reporter = Arc::new(Reporter { serving: server, port: port.clone(), core, metrics });
+        incident::Service::new(reporter, info.clone(), (storage, host.disk.clone()), peers.cloned(), audit.cloned())
+    }
+
+    pub fn http_backend(
+        &self,
+        incidents: &Arc<incident::Service>,
         peers: Option<&Arc<PeerShared>>,
         audit: Option<&Arc<AuditQueue>>,
     ) -> Backend {
-        let Context { server, storage, core, metrics, .. } = self.clone();
-        let reporter = Arc::new(Reporter { serving: server, port: port.clone(), core, metrics });
-        Backend { reporter, info: info.clone(), storage, peers: peers.cloned(), audit: audit.cloned() }
+        let (reporter, info, incidents) = (incidents.reporter.clone(), incidents.info.clone(), incidents.clone());
+        Backend {
+            reporter,
+            info,
+            incidents,
+            storage: self.storage.clone(),
+            peers: peers.cloned(),
+            audit: audit.cloned(),
+        }
     }
 
     pub fn start_admin(&self, port: &Arc<ClientPort>, info: ServerInfo, commands: Receiver<Command>) -> io::Result<()> {

@@ -2,6 +2,7 @@
 
 use super::Leadership;
 use super::components::Context;
+use crate::admin::incident;
 use crate::client::port::ClientPort;
 use crate::http::{HttpServer, Workers};
 use crate::observability::audit_log::{AuditQueue, ServerEvent};
@@ -28,6 +29,7 @@ pub(crate) struct Instance {
     pub(super) disk_thread: Member,
     pub(super) snapshot_thread: Member,
     pub(super) audit: Option<Arc<AuditQueue>>,
+    pub(super) incidents: Arc<incident::Service>,
     pub(super) http: Option<HttpServer>,
     pub session_passwords: SessionPasswords,
     pub client_address: Option<SocketAddr>,
@@ -88,6 +90,7 @@ impl Instance {
         if supervisor.is_halted() {
             return;
         }
+        self.incidents.on_stopping();
         if self.context.server.role() == Mode::Leader {
             self.leadership().transfer_before_stop();
         }
@@ -115,6 +118,7 @@ impl Instance {
         supervisor.join(self.disk_thread);
         // Its job channel closed when the core ended.
         supervisor.join(self.snapshot_thread);
+        self.incidents.store_journal();
         if let Some(audit) = &self.audit {
             audit.end();
         }

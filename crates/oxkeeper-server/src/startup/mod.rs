@@ -102,10 +102,14 @@ fn start_components<R: CoreReplica + 'static>(
     let disk_thread = context.start_disk(persister, ensemble)?;
     let (snapshot_thread, snapshots) = context.start_snapshots()?;
     let audit = audit.map(|options| context.start_audit_log(options)).transpose()?;
+    let incidents = context.incident_service(&client_ports.port, &info, host, peers, audit.as_ref());
+    if features.incident_commands {
+        incidents.start()?;
+    }
     let core_thread = context.start_core(replica, &client_ports.port, snapshots, peers, audit.as_ref())?;
     context.start_pause_monitor(pause_monitor)?;
     context.start_scrubber()?;
-    let backend = || context.http_backend(&client_ports.port, &info, peers, audit.as_ref());
+    let backend = || context.http_backend(&incidents, peers, audit.as_ref());
     let http = http.map(|options| HttpServer::start(options, backend(), restored)).transpose()?;
     if let Some((ensemble, peers)) = ensemble.zip(peers) {
         restore_poll::start(peers, data_state, &ensemble.zab.ensemble)?;
@@ -127,6 +131,7 @@ fn start_components<R: CoreReplica + 'static>(
         disk_thread,
         snapshot_thread,
         audit,
+        incidents,
         http,
         session_passwords: features.optional.session_passwords,
         client_address,

@@ -12,7 +12,6 @@ use super::port::ClientPort;
 use super::protocol::{Request, sasl_token};
 use super::requests::End;
 use crate::observability::metrics::bump;
-use crate::util::lock::lock;
 use oxkeeper_sasl::{Acceptor, Error, Mechanism, NameMapper, ServerExchange, ServerStep, TOKEN_BYTES_MAX};
 use oxkeeper_types::address::socket_text;
 use workers::Pending;
@@ -75,7 +74,7 @@ impl Connection {
                 self.protocol.on_sasl_step(request.xid, &step, options, out);
                 if let ServerStep::Done { identity, .. } = step {
                     tracing::debug!("session {session} authenticated as sasl:{identity}");
-                    lock(&port.serving.watches).set_auth(self.link.conn, self.protocol.ids().clone());
+                    self.on_authenticated(port);
                 }
                 Ok(true)
             }

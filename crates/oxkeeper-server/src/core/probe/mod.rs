@@ -54,11 +54,11 @@ impl Probe {
         match input {
             Input::Submit(request) => {
                 let label = RequestLabel::new(request.session, request.xid, request.op, &request.body);
-                self.requests.taken(request.conn, label, now, connections);
+                self.requests.taken(request.conn, (label, request.body.len()), now, connections);
             }
             Input::Connect { conn, request } => {
                 let label = RequestLabel::new(request.session, Xid(0), OpCode::CreateSession, &[]);
-                self.requests.taken(*conn, label, now, connections);
+                self.requests.taken(*conn, (label, 0), now, connections);
             }
             Input::Persisted(Persisted::Log { through }) => {
                 let pipeline = &self.metrics.pipeline;

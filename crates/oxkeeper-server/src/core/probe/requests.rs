@@ -4,7 +4,9 @@ use super::Connections;
 use crate::observability::metrics::groups::STAGES;
 use crate::observability::metrics::{Metrics, bump};
 use crate::observability::slow_log::{RequestLabel, SlowRequest};
+use crate::observability::traffic::{Sample, Sampler};
 use crate::util::clock::millis_between;
+use crate::util::lock::lock;
 use oxkeeper_replica::output::{Delivery, Mode};
 use oxkeeper_types::{ConnId, OpCode};
 use std::collections::VecDeque;
@@ -23,6 +25,7 @@ struct Pending {
     conn: ConnId,
     times: Times,
     label: RequestLabel,
+    bytes: usize,
 }
 
 /// When the core learned that requests can be answered, and when their responses were in the outboxes.
@@ -38,6 +41,7 @@ pub(super) struct Requests {
     pending: VecDeque<Pending>,
     /// How many at the back were taken in this round.
     fresh: usize,
+    sampler: Sampler,
 }
 
 impl Requests {
@@ -49,12 +53,12 @@ impl Requests {
         self.fresh
     }
 
-    pub fn taken(&mut self, conn: ConnId, label: RequestLabel, now: u64, connections: &Connections) {
+    pub fn taken(&mut self, conn: ConnId, (label, bytes): (RequestLabel, usize), now: u64, connections: &Connections) {
         let arrived = match self.pending.back() {
             Some(previous) if self.fresh > 0 && previous.conn == conn => previous.times.arrived,
             _ => connections.get(&conn).map_or(now, |link| link.figures.arrival.take().min(now)),
         };
-        self.pending.push_back(Pending { conn, times: Times { arrived, taken: now, prepared: now }, label });
+        self.pending.push_back(Pending { conn, times: Times { arrived, taken: now, prepared: now }, label, bytes });
         self.fresh += 1;
     }
 
@@ -75,8 +79,15 @@ impl Requests {
         // Pipelined requests have equal times, and are recorded together.
         let mut run: Option<((OpCode, Times), u64)> = None;
         let (mut writes, mut bytes) = (0, 0);
+        self.sampler.advance(done.answered);
         for reply in deliveries.iter().filter(|delivery| delivery.is_reply) {
-            let Some(Pending { conn, times, label }) = &self.remove(reply.conn, connections) else { continue };
+            let Some(request @ Pending { conn, times, label, .. }) = &self.remove(reply.conn, connections) else {
+                continue;
+            };
+            let size = request.bytes + reply.range.len();
+            if let Some(weight) = self.sampler.weigh(Sampler::cost(size)) {
+                sample(metrics, request, (weight, size), done, connections);
+            }
             writes += u64::from(label.op.is_write());
             if label.op != OpCode::CreateSession {
                 bytes += reply.range.len() as u64;
@@ -128,6 +139,20 @@ impl Times {
     }
 }
 
+#[cold]
+fn sample(
+    metrics: &Metrics,
+    request: &Pending,
+    (weight, bytes): (f64, usize),
+    done: Completion,
+    connections: &Connections,
+) {
+    let Some(client) = connections.get(&request.conn).and_then(|link| lock(&link.client).clone()) else { return };
+    let (path, micros) = (request.label.path().into(), done.answered.saturating_sub(request.times.taken) as f64);
+    let is_write = request.label.op.is_write();
+    metrics.traffic.add(Sample { at: done.answered, client, path, is_write, weight, bytes, micros });
+}
+
 fn record(metrics: &Metrics, role: Mode, (op, times): (OpCode, Times), done: Completion, count: u64) {
     let (pipeline, stages) = (&metrics.pipeline, times.stages(done));
     metrics.of_core().requests.duration.of(op).add(stages.iter().sum(), count);
@@ -154,7 +179,7 @@ mod tests {
             let link = ConnectionHandle::new(ConnId(id), 0, ([127, 0, 0, 1], 1).into(), Millis(0));
             link.figures.arrival.note(9);
             connections.insert(ConnId(id), link.into());
-            requests.taken(ConnId(id), RequestLabel::new(SessionId(1), Xid(1), op, &[]), 10, &connections);
+            requests.taken(ConnId(id), (RequestLabel::new(SessionId(1), Xid(1), op, &[]), 0), 10, &connections);
         }
         requests.prepared(30);
         let replies = [2, 2].map(|id| Delivery { conn: ConnId(id), range: 0..20, is_reply: true });

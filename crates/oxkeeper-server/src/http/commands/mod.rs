@@ -2,15 +2,14 @@
 
 mod clients;
 mod ensemble;
+pub(super) mod incident;
 mod move_leader;
 mod server;
 mod shed;
 
-pub(super) use ensemble::membership;
-
 use super::response::{Failure, success};
 use super::{App, backup};
-use Action::{Always, MoveLeader, Restore, Serving, Shed, Snapshot};
+use Action::{Always, Incident, KillSession, MoveLeader, Restore, Serving, Shed, Snapshot};
 use axum::extract::Request;
 use axum::http::{Method, StatusCode, Uri, header};
 use axum::response::{Html, IntoResponse, Response};
@@ -30,35 +29,45 @@ enum Action {
     Snapshot,
     Restore,
     MoveLeader,
+    Incident,
+    KillSession,
 }
 
 /// Sorted by the primary name, which comes first.
 const COMMANDS: &[(&[&str], Action)] = &[
+    (&["changes"], Incident),
     (&["configuration", "conf", "config"], Serving(server::configuration)),
     (&["connection_stat_reset", "crst"], Serving(clients::reset)),
     (&["connections", "cons"], Serving(clients::connections)),
     (&["dirs"], Serving(server::dirs)),
     (&["dump"], Serving(clients::dump)),
     (&["environment", "env", "envi"], Always(server::environment)),
+    (&["events"], Incident),
     (&["get_trace_mask", "gtmk"], Always(server::get_trace_mask)),
     (&["hash"], Serving(server::hash)),
     (&["initial_configuration", "icfg"], Serving(server::initial_configuration)),
     (&["is_read_only", "isro"], Serving(server::is_read_only)),
+    (&["kill_session", "kill-session"], KillSession),
     (&["last_snapshot", "lsnp"], Serving(server::last_snapshot)),
     (&["leader", "lead"], Serving(ensemble::leader)),
     (&["monitor", "mntr"], Always(server::monitor)),
     (&["move_leader", "move-leader"], MoveLeader),
     (&["observer_connection_stat_reset", "orst"], Serving(ensemble::reset_observers)),
     (&["observers", "obsr"], Serving(ensemble::observers)),
+    (&["owner"], Incident),
     (&["restore", "rest"], Restore),
     (&["ruok"], Serving(|_, _| Ok(json!({})))),
     (&["server_stats", "srvr"], Serving(server::stats)),
+    (&["session"], Incident),
+    (&["sessions"], Incident),
     (&["set_trace_mask", "stmk"], Always(server::set_trace_mask)),
     (&["shed_connections", "shed"], Shed),
     (&["snapshot", "snap"], Snapshot),
     (&["stat_reset", "srst"], Serving(server::reset)),
     (&["stats", "stat"], Serving(clients::stats)),
     (&["system_properties", "sysp"], Always(server::system_properties)),
+    (&["top_clients"], Incident),
+    (&["top_paths"], Incident),
     (&["voting_view"], Serving(ensemble::voting_view)),
     (&["watch_summary", "wchs"], Serving(clients::watch_summary)),
     (&["watches", "wchc"], Serving(clients::watches)),
@@ -72,7 +81,7 @@ pub(super) fn index(base: &str, method: &Method) -> Response {
         return wrong_method("", "GET");
     }
     let base = base.replace('&', "&amp;").replace('"', "&quot;");
-    let listed = COMMANDS.iter().filter(|(_, action)| !matches!(action, MoveLeader | Shed));
+    let listed = COMMANDS.iter().filter(|(_, action)| !matches!(action, MoveLeader | Shed | Incident | KillSession));
     let links = listed.map(|(names, _)| format!("<a href=\"{base}/{0}\">{0}</a>\n<br/>\n", names[0]));
     Html(links.collect::<String>()).into_response()
 }
@@ -82,10 +91,10 @@ pub(super) async fn run(app: &Arc<App>, name: &str, request: Request) -> Respons
         return Failure::in_body(format!("Unknown command: {name}")).response(name);
     };
     match (action, request.method()) {
-        (Restore | MoveLeader | Shed, &Method::POST)
-        | (Snapshot, &Method::GET)
+        (Restore | MoveLeader | Shed | KillSession, &Method::POST)
+        | (Snapshot | Incident, &Method::GET)
         | (Always(_) | Serving(_), &Method::GET | &Method::HEAD) => {}
-        (Restore | MoveLeader | Shed, _) => return wrong_method(name, "POST"),
+        (Restore | MoveLeader | Shed | KillSession, _) => return wrong_method(name, "POST"),
         _ => return wrong_method(name, "GET"),
     }
     let result = match action {
@@ -102,6 +111,7 @@ pub(super) async fn run(app: &Arc<App>, name: &str, request: Request) -> Respons
             Ok(app.on_worker(respond).await)
         }
         MoveLeader => move_leader::run(app, request).await,
+        Incident | KillSession => incident::run(app, names[0], request).await,
         Shed => shed::run(app, request).await,
         Snapshot => backup::snapshot(app, request).await,
         Restore => backup::restore(app, request).await,

@@ -1,7 +1,7 @@
 //! The status of every member, and this server's disks, certificates and counters. The browser derives rates from them.
 
-use super::members::{Responses, own_port};
-use super::{Console, Result, parse_hex, unavailable};
+use super::members::Responses;
+use super::{Console, Result, unavailable};
 use crate::admin::four_letter::size;
 use crate::admin::text::mode_name;
 use crate::http::{App, Backend};
@@ -9,6 +9,7 @@ use crate::observability::metrics::histogram::{BOUNDS, HistogramView};
 use crate::peer::address::Place;
 use crate::util::clock::Clock;
 use crate::util::lock::lock;
+use oxkeeper_incident::time::parse_hex;
 use oxkeeper_machine::sync::atomic::Ordering::Relaxed;
 use oxkeeper_types::release::product;
 use oxkeeper_types::{OpCode, ServerId, Zxid};
@@ -19,21 +20,29 @@ use std::path::Path;
 pub(super) async fn status(console: &Console) -> Result {
     let queries = &console.members;
     // At the same time, so that the zxids are comparable.
-    let (own, srvr, dirs) =
-        tokio::join!(console.on_worker(own_status), queries.srvr.responses(console), queries.dirs.responses(console));
-    console.on_worker(move |app| report(app, own, &srvr, &dirs)).await
+    let (own, srvr, dirs, consoles) = tokio::join!(
+        console.on_worker(own_status),
+        queries.srvr.responses(console),
+        queries.dirs.responses(console),
+        queries.console.responses(console)
+    );
+    console.on_worker(move |app| report(app, own, [&srvr, &dirs, &consoles])).await
 }
 
-fn report(app: &App, own: Value, srvr: &Responses, dirs: &Responses) -> Result {
+fn report(app: &App, own: Value, [srvr, dirs, consoles]: [&Responses; 3]) -> Result {
     let Backend { reporter, info, .. } = &app.backend;
     let zab = reporter.core().ok_or_else(|| unavailable("the server is shutting down or stalled"))?.zab;
     let mut members = vec![own];
     if let Some((zab, ensemble)) = zab.as_ref().zip(info.ensemble.as_ref()) {
         members[0]["voter"] = zab.voters.contains(&zab.me).into();
         for (id, addresses) in ensemble.directory.get().members.iter().filter(|(id, _)| **id != zab.me) {
-            let mut member = other_status(*id, &addresses[0].host, zab, srvr);
-            let dirs = dirs.get(id).and_then(|response| response.text.as_deref().ok()).unwrap_or_default();
-            member["diskBytes"] = disk_bytes(dirs).into();
+            let text =
+                |responses: &Responses| responses.get(id).and_then(|response| response.text.as_ref().ok().cloned());
+            let client_address = app.backend.incidents.client_address(*id).map(|(place, _)| place.to_string());
+            let mut member = other_status(*id, zab, srvr);
+            member["address"] = client_address.unwrap_or_else(|| addresses[0].host.clone()).into();
+            member["diskBytes"] = text(dirs).and_then(|dirs| disk_bytes(&dirs)).into();
+            member["console"] = text(consoles).filter(|url| !url.is_empty()).into();
             members.push(member);
         }
         add_lag(app, zab, &mut members);
@@ -48,7 +57,7 @@ fn report(app: &App, own: Value, srvr: &Responses, dirs: &Responses) -> Result {
     let ops = OpCode::ALL.iter().filter(|op| **op != OpCode::Ping);
     let requests = HistogramView::of(ops.flat_map(|op| metrics.io.iter().map(|io| io.requests.duration.of(*op))));
     Ok(json!({
-        "me": own_id(app),
+        "me": app.backend.incidents.own_id(),
         "time": Clock::wall().0,
         "uptime": (reporter.serving.clock.monotonic() - reporter.serving.started).0,
         "members": members,
@@ -65,11 +74,6 @@ fn report(app: &App, own: Value, srvr: &Responses, dirs: &Responses) -> Result {
     }))
 }
 
-/// 0 on a standalone server.
-pub(super) fn own_id(app: &App) -> i64 {
-    app.backend.info.ensemble.as_ref().map_or(0, |ensemble| ensemble.my_id.0)
-}
-
 fn own_status(app: &App) -> Value {
     let Backend { reporter, info, .. } = &app.backend;
     let status = reporter.status();
@@ -77,8 +81,8 @@ fn own_status(app: &App) -> Value {
     let host =
         host.or(app.options.client_address.as_ref().map(|address| address.host().to_owned())).unwrap_or_default();
     json!({
-        "id": own_id(app),
-        "address": own_port(app).map_or(host.clone(), |(port, _)| Place { host, port }.to_string()),
+        "id": app.backend.incidents.own_id(),
+        "address": app.backend.incidents.own_port().map_or(host.clone(), |(port, _)| Place { host, port }.to_string()),
         "voter": true,
         "role": mode_name(status.mode),
         "version": product(&info.version),
@@ -91,12 +95,15 @@ fn own_status(app: &App) -> Value {
     })
 }
 
-fn other_status(id: ServerId, host: &str, zab: &ZabReport, srvr: &Responses) -> Value {
+fn other_status(id: ServerId, zab: &ZabReport, srvr: &Responses) -> Value {
     let response = srvr.get(&id);
     let known = role_in_consensus(zab, id);
+    let own_connections = response.is_some_and(|response| response.is_four_letter_word).into();
     let mut member = match response.map(|response| &response.text) {
         // A leader with `leaderServes=no` responds like a server in an election.
-        Some(Ok(text)) => parse_srvr(text).unwrap_or_else(|| json!({ "role": known.unwrap_or("looking") })),
+        Some(Ok(text)) => {
+            parse_srvr(text, own_connections).unwrap_or_else(|| json!({ "role": known.unwrap_or("looking") }))
+        }
         Some(Err(error)) => json!({ "role": known.unwrap_or("unreachable"), "error": error.to_string() }),
         None => {
             json!({ "role": known.unwrap_or(if zab.is_established_leader() && zab.voters.contains(&id) { "unreachable" } else { "unknown" }) })
@@ -104,7 +111,6 @@ fn other_status(id: ServerId, host: &str, zab: &ZabReport, srvr: &Responses) -> 
     };
     member["id"] = id.0.into();
     member["voter"] = zab.voters.contains(&id).into();
-    member["address"] = response.map_or(host.to_owned(), |response| response.address.to_string()).into();
     member["at"] = response.map(|response| response.at).into();
     member
 }
@@ -132,13 +138,13 @@ fn number(text: &str, name: &str) -> Option<u64> {
 }
 
 /// `None` if the member is not serving.
-fn parse_srvr(text: &str) -> Option<Value> {
+fn parse_srvr(text: &str, own_connections: u64) -> Option<Value> {
     Some(json!({
         "role": field(text, "Mode")?,
         "version": field(text, "Zookeeper version").map(product),
         "zxid": field(text, "Zxid").filter(|zxid| parse_hex(zxid).is_some()),
         // Without the connection of this query.
-        "connections": number(text, "Connections").map(|count| count.saturating_sub(1)),
+        "connections": number(text, "Connections").map(|count| count.saturating_sub(own_connections)),
         "received": number(text, "Received"),
         "nodes": number(text, "Node count"),
     }))
@@ -202,8 +208,8 @@ mod tests {
         let expected = json!({
             "role": "leader", "version": "ZooKeeper 3.8.4", "zxid": "0x200000001", "connections": 2, "received": 9, "nodes": 5,
         });
-        assert_eq!(parse_srvr(text), Some(expected));
-        assert_eq!(parse_srvr("This ZooKeeper instance is not currently serving requests\n"), None);
+        assert_eq!(parse_srvr(text, 1), Some(expected));
+        assert_eq!(parse_srvr("This ZooKeeper instance is not currently serving requests\n", 1), None);
     }
 
     #[test]

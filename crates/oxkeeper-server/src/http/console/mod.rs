@@ -5,12 +5,12 @@
 mod assets;
 mod ensemble;
 mod guard;
+mod incident;
 mod login;
 mod members;
 mod nodes;
 mod scan;
 mod search;
-mod sessions;
 mod viewer;
 mod write;
 
@@ -86,8 +86,9 @@ async fn api(console: &Arc<Console>, name: &str, head: &Parts, body: Body) -> Re
     let read = match route {
         ("GET", "login") => return Ok(json!({ "user": viewer.name, "writable": console.options.writable })),
         ("GET", "ensemble") => return ensemble::status(console).await,
-        ("GET", "sessions") => return sessions::list(console, viewer, query).await,
-        ("GET", "session") => return sessions::detail(console, viewer, query).await,
+        (method, _) if name.starts_with("incident/") => {
+            return incident::run(console, viewer, (method, &name["incident/".len()..]), query).await;
+        }
         ("PUT" | "POST" | "DELETE", "node") => return write::run(console, viewer, &head.method, query, body).await,
         ("GET", "node") => nodes::node,
         ("GET", "children") => nodes::children,

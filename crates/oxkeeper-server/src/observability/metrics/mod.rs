@@ -13,6 +13,7 @@ pub(crate) mod window;
 pub use summary::{Summary, SummaryView};
 
 use super::slow_log::SlowLog;
+use super::traffic::Traffic;
 use crate::util::lock::lock;
 use oxkeeper_machine::sync::Mutex;
 use oxkeeper_machine::sync::atomic::{AtomicI64, AtomicU64, Ordering::Relaxed};
@@ -38,6 +39,7 @@ pub struct Metrics {
     pub disk: groups::DiskMetrics,
     pub admin: groups::AdminMetrics,
     pub slow_log: SlowLog,
+    pub(crate) traffic: Traffic,
     pub windows: window::QuantileWindows,
 }
 

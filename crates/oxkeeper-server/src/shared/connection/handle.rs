@@ -1,8 +1,10 @@
 //! A client connection as other threads see it: its outbox, its sender while lent out, and statistics for `cons`.
 
 use super::sender::Sender;
+use crate::observability::traffic::Client;
 use crate::shared::state::{Lent, Outbox};
 use oxkeeper_machine::sync::atomic::{AtomicBool, AtomicI32, AtomicI64, AtomicU32, AtomicU64, Ordering::Relaxed};
+use oxkeeper_machine::sync::{Arc, Mutex};
 use oxkeeper_replica::CloseReason;
 use oxkeeper_types::{ConnId, Millis, SessionId};
 use std::net::SocketAddr;
@@ -29,6 +31,8 @@ pub struct ConnectionHandle {
     pub peer: SocketAddr,
     /// The server's port; only known if there is a secure client port.
     pub(crate) local_port: Option<u16>,
+    /// `None` before the handshake, and with `incidentCommands=false`.
+    pub(crate) client: Mutex<Option<Arc<Client>>>,
     pub outbox: Outbox<Notice>,
     pub sender: Lent<Sender>,
     pub figures: ConnectionStats,
@@ -42,6 +46,7 @@ impl ConnectionHandle {
             thread,
             peer,
             local_port: None,
+            client: Mutex::default(),
             outbox: Outbox::default(),
             sender: Lent::default(),
             figures: ConnectionStats::new(now),

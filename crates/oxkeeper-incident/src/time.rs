@@ -1,9 +1,10 @@
-//! The ways to write a time for `--at`: whatever Oxkeeper, ZooKeeper and `date` print.
+//! The ways to write a time for `--at` and `--since`: whatever Oxkeeper, ZooKeeper and `date` print.
 
-use crate::time::parse_duration;
 use jiff::civil::DateTime;
 use jiff::tz::{Offset, TimeZone};
-use jiff::{Timestamp, Zoned};
+use jiff::{Span, SpanRelativeTo, Timestamp, Zoned};
+use oxkeeper_types::Zxid;
+use std::time::Duration;
 
 const EXPECTED: &str = "expected a zxid such as 0x100000a2f, or a time such as 2026-03-01T09:30:00Z, \
                         '2026-03-01 10:30 +0100' or '5m ago'. Timestamps from the logs, txnlog and date work too";
@@ -32,6 +33,48 @@ const ZONES: [(&[&str], i8); 10] = [
     (&["JST", "KST"], 9),
     (&["AEST"], 10),
 ];
+
+/// The start of a period.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Since {
+    /// Milliseconds since 1970.
+    Time(i64),
+    Zxid(Zxid),
+}
+
+impl Since {
+    /// A zxid, a time, or a duration that ends now.
+    pub fn parse(text: &str) -> Result<Since, String> {
+        let (text, now) = (text.trim(), Zoned::now());
+        if let Some(zxid) = parse_hex(text) {
+            return Ok(Since::Zxid(Zxid(zxid)));
+        }
+        // A bare number or a time of day would be ambiguous.
+        let is_duration = text.ends_with(char::is_alphabetic) && parse_duration(text).is_ok();
+        let time = parse(&if is_duration { format!("{text} ago") } else { text.to_owned() }, &now)?;
+        if time > now.timestamp() {
+            return Err(format!("that is in the future; the time now is {:.0}", now.timestamp()));
+        }
+        Ok(Since::Time(time.as_millisecond()))
+    }
+}
+
+/// Reads a zxid or a session ID that starts with `0x`.
+pub fn parse_hex(text: &str) -> Option<i64> {
+    let digits = text.strip_prefix("0x").filter(|digits| !digits.starts_with('+'))?;
+    u64::from_str_radix(digits, 16).ok().map(u64::cast_signed)
+}
+
+/// In UTC, as [`parse`] reads it.
+pub fn time_text(millis: i64) -> String {
+    Timestamp::from_millisecond(millis).map_or_else(|_| format!("{millis} ms after 1970"), |time| format!("{time:.3}"))
+}
+
+pub fn parse_duration(text: &str) -> Result<Duration, &'static str> {
+    let span = text.parse::<Span>().and_then(|span| span.to_duration(SpanRelativeTo::days_are_24_hours()));
+    let duration = span.and_then(Duration::try_from).ok().filter(|duration| !duration.is_zero());
+    duration.ok_or("expected a positive duration such as 500ms, 30s, 15m, 12h or 7d")
+}
 
 /// `now` also supplies this machine's time zone.
 pub fn parse(text: &str, now: &Zoned) -> Result<Timestamp, String> {
@@ -147,6 +190,25 @@ mod tests {
         ] {
             let result = in_chicago(text);
             assert!(result.as_ref().is_err_and(|error| error.contains(reason)), "{text}: {result:?}");
+        }
+    }
+
+    #[test]
+    fn durations_are_positive_and_have_a_unit() {
+        assert_eq!(parse_duration("7d"), Ok(Duration::from_secs(7 * 86_400)));
+        assert_eq!(parse_duration("1h30m"), Ok(Duration::from_secs(5400)));
+        for text in ["", "7", "0s", "-1h", "1 month", "99999999999999999999d"] {
+            assert!(parse_duration(text).is_err(), "{text}");
+        }
+    }
+
+    #[test]
+    fn since_takes_zxids_durations_and_past_times() {
+        assert_eq!(Since::parse(" 0x1f "), Ok(Since::Zxid(Zxid(31))));
+        assert_eq!(Since::parse("1970-01-01T00:00:01Z"), Ok(Since::Time(1000)));
+        assert!(matches!(Since::parse("2h"), Ok(Since::Time(_))));
+        for text in ["", "5", "03:00", "0x", "9000-01-01T00:00:00Z"] {
+            assert!(Since::parse(text).is_err(), "{text}");
         }
     }
 }

@@ -1,0 +1,360 @@
+//! The history of a node or subtree, from snapshots and transaction logs.
+//!
+//! A first pass (`select`) finds the newest changes. A second replays only their nodes from the snapshot before them, which
+//! yields the old values and the ACLs of the time. Memory therefore depends on the limit, not on the size of the tree.
+
+mod files;
+mod replay;
+mod select;
+#[cfg(test)]
+mod tests;
+
+pub use files::{Files, Progress};
+pub use replay::is_within;
+
+use crate::records::Clients;
+use crate::time::{Since, time_text};
+use base64::prelude::{BASE64_STANDARD, Engine};
+use files::Break;
+use oxkeeper_export::entry::{Entry, Kind, below};
+use oxkeeper_export::json::{Writer, acl_text};
+use oxkeeper_proto::txn::{TxnEntry, TxnHeader};
+use oxkeeper_types::{Acl, Owner, Perms, SessionId, Stat, Zxid, path};
+use replay::{Data, Node, Nodes, Operation, ancestors, for_each_change, parent};
+use select::Selected;
+use serde_json::{Value, json};
+use std::collections::{BTreeMap, BTreeSet, HashSet};
+
+pub const LIMIT_DEFAULT: usize = 100;
+pub const LIMIT_MAX: usize = 10_000;
+/// A row shows this much of a value.
+const VALUE_BYTES_MAX: usize = 1024;
+
+#[derive(Clone, Debug)]
+pub struct Request {
+    pub path: String,
+    pub is_recursive: bool,
+    pub since: Option<Since>,
+    /// Only this many of the newest changes are reported.
+    pub limit: usize,
+}
+
+/// What the reader may see.
+pub trait Access {
+    fn allows(&self, acl: &[Acl], perms: Perms) -> bool;
+    /// The ACL as `getAcl` would return it.
+    fn visible_acl(&self, acl: &[Acl]) -> Vec<Acl>;
+}
+
+/// For a reader who has the files themselves.
+pub struct FullAccess;
+
+impl Access for FullAccess {
+    fn allows(&self, _: &[Acl], _: Perms) -> bool {
+        true
+    }
+    fn visible_acl(&self, acl: &[Acl]) -> Vec<Acl> {
+        acl.to_vec()
+    }
+}
+
+#[derive(Default)]
+pub struct Changes {
+    rows: Vec<(TxnHeader, Value)>,
+    /// The oldest transaction that could have been reported, with its time.
+    from: Option<(Zxid, i64)>,
+    undo_siblings: Option<String>,
+    pub notes: Vec<String>,
+    pub is_partial: bool,
+    /// No matching change exists in the period, not even a hidden one.
+    pub is_empty: bool,
+}
+
+impl Changes {
+    pub fn sessions(&self) -> BTreeSet<i64> {
+        self.rows.iter().map(|(header, _)| header.session.0).filter(|session| *session != 0).collect()
+    }
+
+    pub fn lacks(&mut self, note: String) {
+        self.notes.push(note);
+        self.is_partial = true;
+    }
+
+    pub fn into_json(self, clients: &Clients) -> Value {
+        let identify = |(header, mut row): (TxnHeader, Value)| {
+            let client = clients.at(header.session.0, header.zxid);
+            row["address"] = client.map(|client| client.address.as_str()).into();
+            row["identity"] = client.and_then(|client| client.identity.as_deref()).into();
+            row
+        };
+        json!({
+            "rows": self.rows.into_iter().map(identify).collect::<Value>(),
+            "from_zxid": self.from.map(|(zxid, _)| zxid.to_string()),
+            "from_ms": self.from.map(|(_, time)| time),
+            "undo_siblings": self.undo_siblings,
+            "notes": self.notes,
+            "partial": self.is_partial,
+        })
+    }
+}
+
+pub fn changes(files: &Files, request: &Request, access: &dyn Access) -> Result<Changes, String> {
+    let mut changes = Changes::default();
+    let base = first_snapshot(files, request.since, &mut changes);
+    let mut selection = select::select(files, request, base)?;
+    selection.problems.drain(..).for_each(|problem| changes.lacks(problem));
+    changes.is_empty = selection.total == 0;
+    if selection.total > request.limit as u64 {
+        changes.notes.push(format!("showing the newest {} of {} changes", request.limit, selection.total));
+    }
+    let mut hidden = 0;
+    for run in selection.changes.make_contiguous().chunk_by(|a, b| a.base == b.base) {
+        match describe(files, request, run, access, &mut changes) {
+            Ok(count) => hidden += count,
+            Err(why) => changes.lacks(format!(
+                "the changes from {} to {} are missing: {why}",
+                run[0].zxid,
+                run[run.len() - 1].zxid
+            )),
+        }
+    }
+    files.check_cancelled()?;
+    if hidden > 0 {
+        changes.lacks(format!("{hidden} change(s) are hidden, because the ACLs of that time do not grant you READ"));
+    }
+    Ok(changes)
+}
+
+/// The zxid of the snapshot to start from. Also notes how far back the files reach.
+fn first_snapshot(files: &Files, since: Option<Since>, changes: &mut Changes) -> Zxid {
+    let mut usable = files.snapshots.iter().enumerate().filter_map(|(at, file)| Some((at, files.first_after(file)?)));
+    let oldest = usable.next();
+    let snapshots = &files.snapshots[oldest.map_or(files.snapshots.len() - 1, |(at, _)| at)..];
+    changes.from = oldest.map(|(_, first)| first);
+    let is_before = |(zxid, time): (Zxid, i64)| match since {
+        Some(Since::Time(since)) => time < since,
+        Some(Since::Zxid(since)) => zxid <= since,
+        None => false,
+    };
+    // An ensemble's history begins with epoch 1.
+    let is_whole = snapshots[0].zxid.counter() == 0 && snapshots[0].zxid.epoch().0 <= 1;
+    let reach = match changes.from {
+        Some((zxid, time)) => format!("the logs reach back to {} ({zxid})", time_text(time)),
+        None => format!("the logs hold nothing after the snapshot at {}", snapshots[0].zxid),
+    };
+    match since {
+        _ if is_whole => changes.notes.push(format!("{reach}, the start of the history")),
+        Some(_) if !changes.from.is_some_and(is_before) => {
+            changes.lacks(format!("{reach}, which is later than requested; a backup archive may reach further"));
+        }
+        _ => changes.notes.push(reach),
+    }
+    let earlier = snapshots.partition_point(|file| since.is_some() && files.first_after(file).is_some_and(is_before));
+    // One more, so that a recursive delete that was in progress is seen from its start.
+    snapshots[earlier.saturating_sub(2)..][0].zxid
+}
+
+/// Adds the rows for changes between which the logs have no gap. Returns how many are hidden.
+fn describe(
+    files: &Files,
+    request: &Request,
+    run: &[Selected],
+    access: &dyn Access,
+    changes: &mut Changes,
+) -> Result<usize, String> {
+    let top = request.path.as_str();
+    let tracked: HashSet<&str> =
+        run.iter().flat_map(|change| ancestors(&change.path, top).chain([&*change.path])).collect();
+    let selected: BTreeMap<_, _> = run.iter().map(|change| ((change.zxid, change.path.as_str()), change)).collect();
+    let mut nodes = Nodes::new(|path| tracked.contains(path), VALUE_BYTES_MAX, usize::MAX);
+    let (mut hidden, last) = (0, run[run.len() - 1].zxid);
+    let start = load_before(files, &mut nodes, run[0].base, run[0].zxid)?;
+    replay(files, start, last, top, |entry| {
+        for_each_change(&entry.txn, &mut |operation, path, txn| {
+            let Some(old) = nodes.apply(entry.header.session, path, txn) else { return };
+            let Some(change) = selected.get(&(entry.header.zxid, path)) else { return };
+            let (old, new) = (old.filter(|_| operation != Operation::Create), nodes.nodes.get(path));
+            let is_readable = |node: Option<&Node>| node.is_some_and(|node| access.allows(&node.acl, Perms::READ));
+            // Without a known ACL, only a reader who passes every ACL sees the change.
+            let passes_all = || access.allows(&[Acl::new(Perms(0), oxkeeper_types::Id::anyone())], Perms::READ);
+            let is_listed = ancestors(path, top).all(|above| is_readable(nodes.nodes.get(above)));
+            if !(is_listed && is_readable(old.as_ref().or(new))) && !passes_all() {
+                return hidden += 1;
+            }
+            let row = row(&entry.header, operation, change, (old.as_ref(), new), access);
+            if !row["undo"].is_null() {
+                let siblings = change.siblings_since.filter(|_| path != top);
+                changes.undo_siblings = siblings.map(|since| recover_command(true, parent(path), since));
+            }
+            changes.rows.push((entry.header, row));
+        });
+    })?;
+    Ok(hidden)
+}
+
+fn row(
+    header: &TxnHeader,
+    operation: Operation,
+    change: &Selected,
+    (old, new): (Option<&Node>, Option<&Node>),
+    access: &dyn Access,
+) -> Value {
+    let value = |node: Option<&Node>| match operation {
+        Operation::SetAcl => {
+            node.map(|node| json!({ "acl": Vec::from_iter(access.visible_acl(&node.acl).iter().map(acl_text)) }))
+        }
+        _ => node?.data.as_ref().map(data_json),
+    };
+    let is_persistent = old.is_some_and(|old| !matches!(old.owner, Owner::Session(_)));
+    let undo = (is_persistent && !is_within(&change.path, path::SYSTEM)).then(|| {
+        recover_command(change.subtree_since.is_some(), &change.path, change.subtree_since.unwrap_or(header.zxid))
+    });
+    json!({
+        "time_ms": header.time,
+        "zxid": header.zxid.to_string(),
+        "operation": operation.name(),
+        "path": change.path,
+        "session": Some(header.session).filter(|session| *session != SessionId::NONE).map(|session| session.to_string()),
+        "old": value(old),
+        "new": value(new),
+        "undo": undo,
+    })
+}
+
+fn data_json(Data { start, length }: &Data) -> Value {
+    let is_truncated = start.len() < *length;
+    let text = match std::str::from_utf8(start) {
+        // The cut may have split a character.
+        Err(error) if is_truncated && error.error_len().is_none() => std::str::from_utf8(&start[..error.valid_up_to()]),
+        text => text,
+    };
+    match text {
+        Ok(text) => json!({ "text": text, "bytes": length, "truncated": is_truncated }),
+        Err(_) => json!({ "base64": BASE64_STANDARD.encode(start), "bytes": length, "truncated": is_truncated }),
+    }
+}
+
+/// Quoted so that both the Oxkeeper shell and bash read the path as one word.
+fn recover_command(is_recursive: bool, path: &str, before: Zxid) -> String {
+    let word = if path.chars().all(|c| c.is_alphanumeric() || "/-_.:@+=,".contains(c)) {
+        path.to_owned()
+    } else if path.contains('\'') {
+        format!("$'{}'", path.replace('\\', "\\\\").replace('\'', "\\'"))
+    } else {
+        format!("'{path}'")
+    };
+    format!("recover {}{word} {before}", if is_recursive { "-R " } else { "" })
+}
+
+/// Loads the newest readable snapshot from `base` on that precedes `zxid`, and returns its zxid.
+fn load_before(
+    files: &Files,
+    nodes: &mut Nodes<impl Fn(&str) -> bool>,
+    base: Zxid,
+    zxid: Zxid,
+) -> Result<Zxid, String> {
+    let mut why = format!("no snapshot precedes {zxid}; a backup archive may reach further back");
+    for snapshot in files.snapshots.iter().rev().filter(|snapshot| (base..zxid).contains(&snapshot.zxid)) {
+        match nodes.load(files, snapshot) {
+            Ok(()) => return Ok(snapshot.zxid),
+            Err(problem) => why = problem_text(problem),
+        }
+        files.check_cancelled()?;
+    }
+    Err(why)
+}
+
+/// Visits the transactions after `start` that mention `top`, and fails unless the logs hold all of them up to `last`.
+fn replay(
+    files: &Files,
+    mut start: Zxid,
+    last: Zxid,
+    top: &str,
+    mut visit: impl FnMut(&TxnEntry),
+) -> Result<(), String> {
+    let (finder, mut corrupt) = (memchr::memmem::Finder::new(top), None);
+    let read = files.read_after(&mut start, |record| {
+        if record.zxid <= last && finder.find(&record.body).is_some() {
+            match TxnEntry::read(&record.body) {
+                Ok(entry) => visit(&entry),
+                Err(error) => corrupt = Some(format!("transaction {} is corrupt: {error}", record.zxid)),
+            }
+        }
+        record.zxid < last && corrupt.is_none()
+    });
+    files.check_cancelled()?;
+    read.map_err(problem_text)?;
+    corrupt.or_else(|| (start != last).then(|| format!("the logs have no transaction {last}"))).map_or(Ok(()), Err)
+}
+
+fn problem_text(problem: Break) -> String {
+    match problem {
+        Break::Gap => "the logs after the preceding snapshot were purged or have a gap".into(),
+        Break::Unreadable(why) => why,
+    }
+}
+
+/// A node or subtree in the format of the shell's `export -R`.
+pub struct Export {
+    pub document: Vec<u8>,
+    /// Nodes that were left out for lack of READ permission.
+    pub hidden: usize,
+}
+
+/// The state just before the transaction `before`, without ephemeral nodes. Of the request, only the path and recursion count.
+pub fn export(
+    files: &Files,
+    request: &Request,
+    before: Zxid,
+    access: &dyn Access,
+    bytes_max: usize,
+) -> Result<Export, String> {
+    let top = request.path.as_str();
+    let is_system = |path: &str| top == "/" && is_within(path, path::SYSTEM);
+    let tracks = |path: &str| path == top || (request.is_recursive && is_within(path, top) && !is_system(path));
+    let mut nodes = Nodes::new(tracks, usize::MAX, bytes_max);
+    let start = load_before(files, &mut nodes, Zxid::ZERO, before)?;
+    replay(files, start, before, top, |entry| {
+        if entry.header.zxid < before {
+            for_each_change(&entry.txn, &mut |_, path, txn| drop(nodes.apply(entry.header.session, path, txn)));
+        }
+    })?;
+    if nodes.is_too_large() {
+        return Err(format!(
+            "{top} held more than {} MiB; recover smaller subtrees, or run `oxkeeper changes --export-before` on the server's files",
+            bytes_max >> 20
+        ));
+    }
+    match nodes.nodes.get(top).map(|node| node.owner) {
+        None => return Err(format!("{top} did not exist before {before}; `changes` shows the zxid to use")),
+        Some(Owner::Session(_)) => {
+            return Err(format!("{top} was an ephemeral node, which only its client can create"));
+        }
+        Some(_) => {}
+    }
+    let (mut document, mut hidden) = (Vec::new(), 0);
+    let mut writer = Writer::begin(&mut document, top).map_err(|error| error.to_string())?;
+    for (path, node) in &nodes.nodes {
+        let kind = match node.owner {
+            Owner::Session(_) => continue,
+            Owner::None => Kind::Persistent,
+            Owner::Container => Kind::Container,
+            Owner::Ttl { ttl_ms } => Kind::Ttl { ttl_ms },
+        };
+        let is_readable = |path| nodes.nodes.get(path).is_some_and(|node| access.allows(&node.acl, Perms::READ));
+        if !is_readable(path.as_str()) || !ancestors(path, top).all(is_readable) {
+            hidden += 1;
+            continue;
+        }
+        let data =
+            node.data.as_ref().ok_or_else(|| format!("the snapshot before {before} holds a later value of {path}"))?;
+        let (path, data, acl) = (below(top, path).to_owned(), data.start.to_vec(), access.visible_acl(&node.acl));
+        // Clients derive the counter from this form.
+        let stat = Stat { cversion: node.counter.wrapping_mul(2), ..Stat::default() };
+        writer
+            .write_with_stat(&Entry { path, data, acl, kind, has_children: false }, &stat)
+            .map_err(|error| error.to_string())?;
+    }
+    writer.finish().map_err(|error| error.to_string())?;
+    Ok(Export { document, hidden })
+}

@@ -1,0 +1,195 @@
+//! Scans of handmade data directories.
+
+use super::*;
+use oxkeeper_proto::txn::Txn;
+use oxkeeper_storage::log::format::{header, write_record};
+use oxkeeper_storage::snapshot::{SnapshotOptions, write_snapshot};
+use oxkeeper_storage::{Dirs, RealDisk};
+use oxkeeper_tree::{Tree, TreeOptions};
+use oxkeeper_types::{Id, OpCode, acl};
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+
+/// Transaction N has the time N seconds.
+struct History {
+    _dir: tempfile::TempDir,
+    dirs: Dirs,
+    tree: Tree,
+    log: (Zxid, Vec<u8>),
+}
+
+impl History {
+    fn new() -> History {
+        let dir = tempfile::tempdir().unwrap();
+        let dirs = Dirs::new(dir.path(), None);
+        std::fs::create_dir(&dirs.logs).unwrap();
+        let mut history =
+            History { _dir: dir, dirs, tree: Tree::new(TreeOptions::default()), log: (Zxid(1), Vec::new()) };
+        history.snapshot();
+        history
+    }
+
+    fn snapshot(&mut self) {
+        let (image, zxid) = (self.tree.freeze(), self.tree.last_processed());
+        let mut cursor = self.tree.image_cursor(image);
+        let mut next = |out: &mut Vec<u8>, bytes| self.tree.image_next(&mut cursor, out, bytes);
+        write_snapshot(Arc::new(RealDisk), &self.dirs, zxid, &SnapshotOptions::default(), 0, &mut next).unwrap();
+        self.tree.thaw(image);
+        self.log = (Zxid(self.tree.last_processed().0 + 1), header().to_vec());
+    }
+
+    fn add(&mut self, txn: Txn) {
+        let zxid = Zxid(self.tree.last_processed().0 + 1);
+        let header = TxnHeader { session: SessionId(7), cxid: 1, zxid, time: zxid.0 * 1000 };
+        let (entry, mut body) = (TxnEntry { header, txn, digest: None }, Vec::new());
+        self.tree.replay(&entry);
+        entry.write(&mut body);
+        write_record(&mut self.log.1, &body);
+        std::fs::write(self.dirs.log_path(self.log.0), &self.log.1).unwrap();
+    }
+
+    fn create(&mut self, path: &str, data: &str) {
+        let (path, data, acl) = (path.into(), Some(data.to_owned().into()), acl::open_acl());
+        self.add(Txn::Create { op: OpCode::Create, path, data, acl, ephemeral: false, parent_cversion: -1 });
+    }
+
+    fn set(&mut self, path: &str, data: &str) {
+        self.add(Txn::SetData {
+            op: OpCode::SetData,
+            path: path.into(),
+            data: Some(data.to_owned().into()),
+            version: 1,
+        });
+    }
+
+    fn files(&self, goes_on: impl Fn() -> bool + Send + Sync + 'static) -> Files {
+        Files::open(Arc::new(RealDisk), self.dirs.clone(), None, Arc::default(), Arc::new(goes_on)).unwrap()
+    }
+
+    fn scan(&self, request: &Request, access: &dyn Access) -> Value {
+        changes(&self.files(|| true), request, access).unwrap().into_json(&Clients::default())
+    }
+}
+
+fn delete(path: &str) -> Txn {
+    Txn::Delete { op: OpCode::Delete, path: path.into() }
+}
+
+fn request(path: &str, is_recursive: bool) -> Request {
+    Request { path: path.into(), is_recursive, since: None, limit: 100 }
+}
+
+fn summary(result: &Value) -> Vec<String> {
+    let text = |value: &Value| value.as_str().unwrap_or("-").to_owned();
+    let line =
+        |row: &Value| [&row["operation"], &row["path"], &row["old"]["text"], &row["new"]["text"]].map(text).join(" ");
+    result["rows"].as_array().unwrap().iter().map(line).collect()
+}
+
+struct Anonymous;
+
+impl Access for Anonymous {
+    fn allows(&self, acl: &[Acl], perms: Perms) -> bool {
+        acl.iter().any(|entry| entry.id == Id::anyone() && entry.perms.grants_any(perms))
+    }
+    fn visible_acl(&self, acl: &[Acl]) -> Vec<Acl> {
+        acl.to_vec()
+    }
+}
+
+#[test]
+fn old_values_come_from_the_snapshot_or_the_log_and_failed_writes_do_not_count() {
+    let mut history = History::new();
+    history.create("/a", "1");
+    history.create("/ab", "other");
+    history.snapshot();
+    history.set("/a", "2");
+    history.add(Txn::Multi(vec![delete("/a"), Txn::Error { code: -101 }]));
+    history.add(delete("/a"));
+    let all = history.scan(&request("/a", true), &FullAccess);
+    assert_eq!(summary(&all), ["create /a - 1", "set /a 1 2", "delete /a 2 -"]);
+    assert_eq!((&all["partial"], &all["rows"][2]["undo"]), (&json!(false), &json!("recover /a 0x5")));
+    for request in [
+        Request { limit: 2, ..request("/a", false) },
+        Request { since: Some(Since::Time(2500)), ..request("/a", false) },
+    ] {
+        assert_eq!(summary(&history.scan(&request, &FullAccess)), ["set /a 1 2", "delete /a 2 -"]);
+    }
+}
+
+#[test]
+fn a_recursive_delete_is_undone_from_its_start() {
+    let mut history = History::new();
+    ["/it's", "/it's/a", "/it's/a/x", "/it's/b", "/it's/old"].iter().for_each(|path| history.create(path, path));
+    history.add(delete("/it's/old"));
+    (0..11).for_each(|_| history.set("/it's/b", "new"));
+    ["/it's/a/x", "/it's/a", "/it's/b", "/it's"].iter().for_each(|path| history.add(delete(path)));
+    let result = history.scan(&Request { limit: 1, ..request("/it's", false) }, &FullAccess);
+    assert_eq!(result["rows"][0]["undo"], r"recover -R $'/it\'s' 0x12");
+    let export =
+        |bytes_max| export(&history.files(|| true), &request("/it's", true), Zxid(0x12), &FullAccess, bytes_max);
+    let entries = oxkeeper_export::json::read(&export(1 << 20).unwrap().document).unwrap().entries;
+    assert_eq!(Vec::from_iter(entries.iter().map(|entry| entry.path.as_str())), ["", "/a", "/a/x", "/b"]);
+    assert_eq!(entries[3].data, b"new");
+    assert!(export(200).err().unwrap().contains("held more than"));
+}
+
+#[test]
+fn the_acls_of_the_time_decide_what_is_shown() {
+    let mut history = History::new();
+    let set_acl = |acl| Txn::SetAcl { path: "/a".into(), acl, version: 1 };
+    history.create("/a", "public");
+    history.add(set_acl(vec![Acl::new(Perms::ALL, Id::new("sasl", "ann"))]));
+    history.snapshot();
+    history.set("/a", "secret");
+    history.create("/a/secret-name", "");
+    history.set("/a", "public again");
+    history.add(set_acl(acl::open_acl()));
+    history.set("/a", "last");
+    let result = history.scan(&request("/a", true), &Anonymous);
+    assert_eq!(summary(&result), ["create /a - public", "setAcl /a - -", "set /a public again last"]);
+    assert!(result["partial"] == true && result["notes"].to_string().contains("4 change(s) are hidden"), "{result}");
+    let export = export(&history.files(|| true), &request("/a", true), Zxid(5), &Anonymous, 1 << 20).unwrap();
+    assert!(export.hidden == 2 && !String::from_utf8(export.document).unwrap().contains("secret"));
+}
+
+#[test]
+fn missing_logs_are_reported_and_never_yield_a_wrong_old_value() {
+    let mut history = History::new();
+    history.create("/a", "1");
+    for value in ["2", "3", "4"] {
+        history.snapshot();
+        history.set("/a", value);
+    }
+    // After the scan has listed the files and opened the first log.
+    let (progress, purged) = (Arc::<Progress>::default(), history.dirs.log_path(Zxid(3)));
+    let reads = std::sync::atomic::AtomicUsize::new(0);
+    let purge = move || reads.fetch_add(1, Relaxed) != 3 || std::fs::remove_file(&purged).is_ok();
+    let files = Files::open(Arc::new(RealDisk), history.dirs.clone(), None, progress, Arc::new(purge)).unwrap();
+    let result = changes(&files, &request("/a", false), &FullAccess).unwrap().into_json(&Clients::default());
+    assert_eq!(summary(&result), ["create /a - 1", "set /a 1 2", "set /a 3 4"]);
+    assert!(
+        result["partial"] == true && result["notes"].to_string().contains("log.3 was purged during the read"),
+        "{result}"
+    );
+
+    let result = history.scan(&request("/a", false), &FullAccess);
+    assert!(result["notes"].to_string().contains("changes after 0x2 and up to 0x3 may be missing"), "{result}");
+    std::fs::remove_file(history.dirs.log_path(Zxid(1))).unwrap();
+    let result = history.scan(&Request { since: Some(Since::Time(0)), ..request("/a", false) }, &FullAccess);
+    assert_eq!((&result["from_zxid"], &result["from_ms"]), (&json!("0x2"), &json!(2000)));
+    assert!(result["notes"][0].as_str().unwrap().contains("later than requested"), "{result}");
+}
+
+#[test]
+fn a_scan_can_be_cancelled_and_stops_at_the_committed_transaction() {
+    let mut history = History::new();
+    history.create("/a", &"\u{e9}".repeat(VALUE_BYTES_MAX));
+    history.set("/a", "uncommitted");
+    assert!(changes(&history.files(|| false), &request("/a", false), &FullAccess).is_err());
+    let files = Files::open(Arc::new(RealDisk), history.dirs.clone(), Some(Zxid(1)), Arc::default(), Arc::new(|| true));
+    let result = changes(&files.unwrap(), &request("/a", false), &FullAccess).unwrap().into_json(&Clients::default());
+    let value =
+        json!({ "text": "\u{e9}".repeat(VALUE_BYTES_MAX / 2), "bytes": 2 * VALUE_BYTES_MAX, "truncated": true });
+    assert_eq!((result["rows"].as_array().unwrap().len(), &result["rows"][0]["new"]), (1, &value));
+}

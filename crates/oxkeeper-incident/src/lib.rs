@@ -1,0 +1,5 @@
+//! The part of the incident commands that reads files, shared by the server and `oxkeeper changes`. This is an internal crate.
+
+pub mod changes;
+pub mod records;
+pub mod time;

@@ -1,0 +1,216 @@
+//! `changes`, and the export behind `recover`: scans of this server's files, each on a thread of its own at the lowest priority.
+//!
+//! A request waits briefly for the scan. If that is not enough, its response names the scan, which the caller then polls.
+//! A scan that is not polled is cancelled.
+
+use super::members::Query;
+use super::parameters::Parameters;
+use super::{Error, ErrorKind, Notes, Result, Service};
+use crate::shared::incidents::Caller;
+use crate::util::lock::lock;
+use crate::util::random;
+use oxkeeper_incident::changes::{self, Access, Files, LIMIT_DEFAULT, LIMIT_MAX, Progress, Request};
+use oxkeeper_incident::records::{ClientRecord, Clients};
+use oxkeeper_machine::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use oxkeeper_machine::sync::{Arc, Condvar, Mutex, PoisonError};
+use oxkeeper_machine::time::{Duration, Instant};
+use oxkeeper_replica::{Options, auth};
+use oxkeeper_types::{Acl, Id, Perms, Zxid};
+use serde_json::{Value, json};
+use std::collections::BTreeMap;
+
+const SCANS_MAX: usize = 4;
+const POLL_WAIT: Duration = Duration::from_millis(400);
+const ABANDONED_MICROS: u64 = 5_000_000;
+/// How long a scan waits for this server's log to catch up with its tree.
+const LOG_WAIT: Duration = Duration::from_secs(1);
+const EXPORT_BYTES_MAX: usize = 32 << 20;
+
+#[derive(Default)]
+pub(super) struct Scans(Mutex<BTreeMap<String, Arc<Scan>>>);
+
+struct Scan {
+    /// The result depends on the identities, so only they may fetch it.
+    ids: Arc<[Id]>,
+    progress: Arc<Progress>,
+    /// When it is cancelled unless it is polled again, on the monotonic clock.
+    deadline: AtomicU64,
+    result: Mutex<Option<Result<(Value, Notes)>>>,
+    finished: Condvar,
+}
+
+struct Reader<'a>(&'a Options, &'a [Id]);
+
+impl Access for Reader<'_> {
+    fn allows(&self, acl: &[Acl], perms: Perms) -> bool {
+        auth::allowed(self.0, Some(acl), perms, self.1)
+    }
+
+    fn visible_acl(&self, acl: &[Acl]) -> Vec<Acl> {
+        if self.allows(acl, Perms::ADMIN) { acl.to_vec() } else { auth::masked_acl(acl) }
+    }
+}
+
+fn unavailable(text: impl Into<String>) -> Error {
+    Error(ErrorKind::Unavailable, text.into())
+}
+
+impl Service {
+    pub(super) fn changes(&self, caller: &Caller, parameters: &mut Parameters, notes: &mut Notes) -> Result {
+        if let Some(id) = parameters.text("scan") {
+            return self.poll_scan(caller, &id, parameters, notes);
+        }
+        let (path, is_recursive) = (parameters.path(None)?, parameters.flag("recursive")?);
+        let (since, limit) = (parameters.since()?, parameters.number("limit", LIMIT_DEFAULT, 1..=LIMIT_MAX)?);
+        let request = Request { path, is_recursive, since, limit };
+        // A thread at the lowest priority must not hold the tree's lock.
+        let exists = self.state().tree.contains(&request.path);
+        self.start_scan(caller, parameters, notes, move |service, files, reader| {
+            service.scan_changes(files, &request, exists, reader)
+        })
+    }
+
+    pub(super) fn export_before(&self, caller: &Caller, parameters: &mut Parameters, notes: &mut Notes) -> Result {
+        if let Some(id) = parameters.text("scan") {
+            return self.poll_scan(caller, &id, parameters, notes);
+        }
+        let (path, is_recursive, before) =
+            (parameters.path(None)?, parameters.flag("recursive")?, parameters.zxid("zxid")?);
+        let request = Request { path, is_recursive, since: None, limit: LIMIT_DEFAULT };
+        self.start_scan(caller, parameters, notes, move |_, files, reader| {
+            let export = changes::export(files, &request, before, reader, EXPORT_BYTES_MAX);
+            let (export, mut notes) = (export.map_err(|why| Error(ErrorKind::NotFound, why))?, Notes::default());
+            if export.hidden > 0 {
+                notes.lack(format!(
+                    "{} node(s) are left out, because the ACLs of that time do not grant you READ",
+                    export.hidden
+                ));
+            }
+            Ok((json!({ "rows": [], "export": String::from_utf8_lossy(&export.document) }), notes))
+        })
+    }
+
+    fn scan_changes(&self, files: &Files, request: &Request, exists: bool, reader: &Reader) -> Result<(Value, Notes)> {
+        let mut found = changes::changes(files, request, reader).map_err(unavailable)?;
+        let mut notes = Notes { texts: std::mem::take(&mut found.notes), is_partial: found.is_partial };
+        if found.is_empty {
+            let (path, below) = (&request.path, if request.is_recursive { " or below it" } else { "" });
+            let absent = if exists { "" } else { ", and it does not exist now; check the path" };
+            notes.add(format!("no change of {path}{below} was found in that period{absent}"));
+        }
+        let (sessions, mut clients) = (found.sessions(), Clients::default());
+        if !sessions.is_empty() {
+            let query = Query::Clients { sessions };
+            let records =
+                self.query_all::<Vec<ClientRecord>>(&query, (&mut notes, "clients' addresses and identities"), |_| {
+                    None
+                });
+            clients.extend(records.into_values().flatten());
+        }
+        Ok((found.into_json(&clients), notes))
+    }
+
+    fn start_scan(
+        &self,
+        caller: &Caller,
+        parameters: &mut Parameters,
+        notes: &mut Notes,
+        work: impl FnOnce(&Service, &Files, &Reader) -> Result<(Value, Notes)> + Send + 'static,
+    ) -> Result {
+        parameters.finish()?;
+        if !self.storage.files.keeps_log {
+            return Err(unavailable(
+                "this observer keeps no transaction log (syncEnabled=false); connect to another member",
+            ));
+        }
+        let (now, id) = (self.server().clock.micros(), format!("{:016x}", random::from_system()));
+        let (progress, result, finished) = Default::default();
+        let scan = Arc::new(Scan {
+            ids: caller.ids.clone(),
+            progress,
+            deadline: (now + ABANDONED_MICROS).into(),
+            result,
+            finished,
+        });
+        self.drop_abandoned_scans();
+        let mut scans = lock(&self.scans.0);
+        if scans.len() >= SCANS_MAX {
+            return Err(unavailable(format!(
+                "{SCANS_MAX} scans are already running on this server; try again, or use another member"
+            )));
+        }
+        scans.insert(id.clone(), scan.clone());
+        drop(scans);
+        let (service, committed) = (self.this.upgrade().expect("it is in use"), self.state().tree.last_processed());
+        let run = move || {
+            lower_priority();
+            let reader = Reader(&service.server().options, &scan.ids);
+            let result = service.open_files(&scan, committed).and_then(|files| work(&service, &files, &reader));
+            *lock(&scan.result) = Some(result);
+            scan.finished.notify_all();
+        };
+        let started = self.reporter.core.supervisor.spawn("scan", run);
+        started.map_err(|error| unavailable(format!("cannot start a thread for the scan: {error}")))?;
+        self.poll_scan(caller, &id, parameters, notes)
+    }
+
+    fn open_files(&self, scan: &Arc<Scan>, committed: Zxid) -> Result<Files> {
+        let (supervisor, start) = (self.reporter.core.supervisor.clone(), Instant::now());
+        while self.storage.history.synced.load(Relaxed) < committed.0
+            && start.elapsed() < LOG_WAIT
+            && supervisor.sleep(Duration::from_millis(2))
+        {}
+        let (progress, scan, clock) = (scan.progress.clone(), scan.clone(), self.server().clock);
+        let goes_on = move || clock.micros() < scan.deadline.load(Relaxed) && !supervisor.is_halted();
+        Files::open(self.disk.clone(), self.storage.files.dirs.clone(), Some(committed), progress, Arc::new(goes_on))
+            .map_err(unavailable)
+    }
+
+    fn poll_scan(&self, caller: &Caller, id: &str, parameters: &mut Parameters, notes: &mut Notes) -> Result {
+        let is_cancelled = parameters.flag("cancel")?;
+        parameters.finish()?;
+        let now = self.server().clock.micros();
+        let scan = lock(&self.scans.0)
+            .get(id)
+            .filter(|scan| scan.ids == caller.ids && scan.deadline.load(Relaxed) > now)
+            .cloned();
+        let unknown =
+            "this server does not know the scan: it was cancelled, or the connection has moved; run the command again";
+        let scan = scan.ok_or_else(|| Error(ErrorKind::NotFound, unknown.into()))?;
+        scan.deadline.store(if is_cancelled { 0 } else { now + ABANDONED_MICROS }, Relaxed);
+        if is_cancelled {
+            return Ok(json!({ "rows": [] }));
+        }
+        let mut result = lock(&scan.result);
+        if result.is_none() {
+            result = scan.finished.wait_timeout(result, POLL_WAIT).unwrap_or_else(PoisonError::into_inner);
+        }
+        let Some(result) = result.take() else {
+            let Progress { transactions, bytes, total_bytes } = &*scan.progress;
+            let [transactions, bytes, total_bytes] =
+                [transactions, bytes, total_bytes].map(|value| value.load(Relaxed));
+            let progress = json!({ "transactions": transactions, "bytes": bytes, "total_bytes": total_bytes });
+            return Ok(json!({ "rows": [], "scan": id, "progress": progress }));
+        };
+        lock(&self.scans.0).remove(id);
+        let (fields, own) = result?;
+        notes.texts.extend(own.texts);
+        notes.is_partial |= own.is_partial;
+        Ok(fields)
+    }
+
+    /// Frees the results that were never fetched.
+    pub(super) fn drop_abandoned_scans(&self) {
+        let now = self.server().clock.micros();
+        // A thread that is still running holds a reference too.
+        lock(&self.scans.0).retain(|_, scan| scan.deadline.load(Relaxed) > now || Arc::strong_count(scan) > 1);
+    }
+}
+
+/// Linux keeps a nice value for each thread. Elsewhere it would apply to the whole process.
+fn lower_priority() {
+    #[cfg(target_os = "linux")]
+    if let Err(error) = rustix::process::setpriority_process(None, 19) {
+        tracing::debug!("cannot lower the priority of a scan: {error}");
+    }
+}

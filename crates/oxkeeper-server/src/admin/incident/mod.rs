@@ -1,0 +1,239 @@
+//! The incident commands: `top clients`, `top paths`, `sessions`, `session`, `owner`, `kill-session`, `changes` and `events`.
+//!
+//! The client port, the AdminServer and the console all pass a name and URL-encoded parameters to [`Service::run`]. It checks
+//! the caller's rights, queries every member, and combines the responses. The result is a JSON object with `rows`, `notes` and
+//! `partial`.
+
+mod changes;
+mod events;
+pub(crate) mod four_letter_client;
+mod growth;
+pub(crate) mod members;
+mod parameters;
+mod recorder;
+mod sessions;
+mod top;
+
+use super::ServerInfo;
+use super::report::Reporter;
+use crate::observability::audit_log::AuditQueue;
+use crate::observability::journal::Journal;
+use crate::peer::shared::PeerShared;
+use crate::shared::connection::handle::ConnectionHandle;
+use crate::shared::history::StorageContext;
+use crate::shared::incidents::{Caller, QueryService, has_all_permissions};
+use crate::shared::server_state::ServerState;
+use oxkeeper_machine::sync::{Arc, Mutex, RwLockReadGuard, Weak};
+use oxkeeper_replica::output::Mode;
+use oxkeeper_replica::{State, auth};
+use oxkeeper_storage::Disk;
+use oxkeeper_tree::{Node, Tree};
+use oxkeeper_types::{Perms, Zxid};
+use parameters::Parameters;
+use serde_json::{Value, json};
+use std::sync::OnceLock;
+
+/// The items that a command visits per acquisition of the read lock.
+const SLICE_ITEMS: usize = 500;
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum ErrorKind {
+    Invalid,
+    Forbidden,
+    NotFound,
+    Unavailable,
+}
+
+#[derive(Debug)]
+pub(crate) struct Error(pub ErrorKind, pub String);
+
+type Result<T = Value> = std::result::Result<T, Error>;
+
+/// What a response says besides its rows.
+#[derive(Default)]
+struct Notes {
+    texts: Vec<String>,
+    is_partial: bool,
+}
+
+impl Notes {
+    fn add(&mut self, text: impl Into<String>) {
+        self.texts.push(text.into());
+    }
+
+    /// Adds the reason why the answer is incomplete.
+    fn lack(&mut self, text: impl Into<String>) {
+        self.add(text);
+        self.is_partial = true;
+    }
+
+    /// `fields` must be an object.
+    fn attach(self, mut fields: Value) -> Value {
+        (fields["notes"], fields["partial"]) = (self.texts.into(), self.is_partial.into());
+        fields
+    }
+}
+
+pub(crate) struct Service {
+    pub reporter: Arc<Reporter>,
+    pub info: ServerInfo,
+    storage: StorageContext,
+    peers: Option<Arc<PeerShared>>,
+    audit: Option<Arc<AuditQueue>>,
+    /// Without access to the space reserve.
+    disk: Arc<dyn Disk>,
+    /// The scheme and port of this server's web console, if it has one.
+    pub console: OnceLock<(&'static str, u16)>,
+    growth: Mutex<growth::Baselines>,
+    scans: changes::Scans,
+    /// Held while the journal is stored. True after a failure, so that it is logged once.
+    storing: Mutex<bool>,
+    probe_tls: four_letter_client::ProbeTls,
+    this: Weak<Service>,
+}
+
+impl Service {
+    /// It serves only the console's status page until [`Service::start`].
+    pub fn new(
+        reporter: Arc<Reporter>,
+        info: ServerInfo,
+        (storage, disk): (StorageContext, Arc<dyn Disk>),
+        peers: Option<Arc<PeerShared>>,
+        audit: Option<Arc<AuditQueue>>,
+    ) -> Arc<Service> {
+        let (console, growth, scans, storing, probe_tls) = Default::default();
+        Arc::new_cyclic(|this| {
+            let this = this.clone();
+            Service { reporter, info, storage, peers, audit, disk, console, growth, scans, storing, probe_tls, this }
+        })
+    }
+
+    pub fn is_enabled(&self) -> bool {
+        self.journal().is_enabled()
+    }
+
+    /// Runs a command. It blocks for a few seconds at most.
+    pub fn run(&self, caller: &Caller, name: &str, query: &str) -> Result {
+        if !self.is_enabled() {
+            return Err(Error(ErrorKind::Unavailable, "disabled by incidentCommands=false".into()));
+        }
+        let mut parameters = Parameters::new(query);
+        // It checks the rights itself, because it audits a refusal too.
+        if name == "kill_session" {
+            return self.kill_session(caller, parameters);
+        }
+        self.authorise(caller)?;
+        let mut notes = Notes::default();
+        if !self.has_leader() && name != "events" {
+            notes.lack(format!("server {} has no leader, so its data may be out of date", self.own_id()));
+        }
+        let command = match name {
+            "top_clients" => Service::top_clients,
+            "top_paths" => Service::top_paths,
+            "sessions" => Service::sessions,
+            "session" => Service::session,
+            "owner" => Service::owner,
+            "events" => Service::events,
+            "changes" => Service::changes,
+            "export_before" => Service::export_before,
+            _ => {
+                return Err(Error(
+                    ErrorKind::NotFound,
+                    format!("this server has no command {name:?}; it may need an upgrade"),
+                ));
+            }
+        };
+        let fields = command(self, caller, &mut parameters, &mut notes)?;
+        Ok(notes.attach(fields))
+    }
+
+    fn authorise(&self, caller: &Caller) -> Result<()> {
+        let server = self.server();
+        // Read the flag first: it is set after the tree is synchronised. Before that the ACL may be empty or outdated.
+        let state = server.mode.has_synchronised().then(|| server.handover.read());
+        let root = state
+            .as_ref()
+            .filter(|state| state.tree.last_processed() != Zxid::NONE)
+            .and_then(|state| state.tree.node("/"));
+        let unknown =
+            "this server cannot check the ACL of / until it has synchronised with a leader; query another member";
+        let root = root.ok_or_else(|| Error(ErrorKind::Unavailable, unknown.into()))?;
+        if has_all_permissions(&server.options, root.acl(), &caller.ids) {
+            return Ok(());
+        }
+        Err(Error(
+            ErrorKind::Forbidden,
+            "this needs all permissions (cdrwa) on /; authenticate as an administrator".into(),
+        ))
+    }
+
+    fn server(&self) -> &ServerState {
+        &self.reporter.serving
+    }
+
+    fn has_leader(&self) -> bool {
+        !matches!(self.server().role(), Mode::Looking | Mode::ReadOnly)
+    }
+
+    fn journal(&self) -> &Journal {
+        &self.storage.history.incidents.journal
+    }
+
+    /// 0 on a standalone server.
+    pub fn own_id(&self) -> i64 {
+        self.info.ensemble.as_ref().map_or(0, |ensemble| ensemble.my_id.0)
+    }
+
+    /// The read lock, for work that takes it again and again.
+    fn state(&self) -> RwLockReadGuard<'_, State> {
+        self.server().yield_to_waiters();
+        self.server().handover.read()
+    }
+
+    /// The tree may change between any two items.
+    fn for_each<T>(&self, items: impl IntoIterator<Item = T>, mut visit: impl FnMut(&Tree, T)) {
+        let mut items = items.into_iter().peekable();
+        while items.peek().is_some() {
+            let state = self.state();
+            items.by_ref().take(SLICE_ITEMS).for_each(|item| visit(&state.tree, item));
+        }
+    }
+
+    fn may(&self, caller: &Caller, perms: Perms, node: Node) -> bool {
+        auth::allowed(&self.server().options, Some(node.acl()), perms, &caller.ids)
+    }
+
+    /// The length of the longest prefix of `path` that a recursive listing would show the caller. The path need not exist.
+    fn visible_length(&self, caller: &Caller, tree: &Tree, path: &str) -> usize {
+        let (mut parent, mut length) = (tree.node("/"), 0);
+        for name in path.split('/').skip(1) {
+            match parent {
+                Some(node) if self.may(caller, Perms::READ, node) => parent = node.child(name),
+                Some(_) => return length.max(1),
+                None => break,
+            }
+            length += 1 + name.len();
+        }
+        path.len()
+    }
+}
+
+impl QueryService for Service {
+    fn respond_to_client(&self, caller: &Caller, query: &str) -> Vec<u8> {
+        let (name, parameters) = query.split_once('?').unwrap_or((query, ""));
+        let response = self.run(caller, name, parameters).unwrap_or_else(|Error(_, text)| json!({ "error": text }));
+        response.to_string().into_bytes()
+    }
+
+    fn wake(&self, link: &ConnectionHandle) {
+        self.reporter.port.io[link.thread].tell(&mut vec![link.conn]);
+    }
+
+    fn respond_to_peer(&self, query: &[u8]) -> Vec<u8> {
+        serde_json::from_slice(query).map_or(Value::Null, |query| self.local_response(&query)).to_string().into_bytes()
+    }
+
+    fn on_serving(&self) {
+        self.record_first_baseline();
+    }
+}

@@ -1,0 +1,93 @@
+//! Incident queries between members, each on a connection of its own to the election port, with the port's TLS and SASL.
+//!
+//! The greeting is a request for lost transactions with the impossible range [`QUERY`]. The responder sends [`READY`], and then
+//! each side sends one frame of JSON. Older releases send something else or close the connection.
+
+use super::address::Place;
+use super::shared::PeerShared;
+use oxkeeper_machine::net::TcpStream;
+use oxkeeper_machine::time::{Duration, Instant};
+use oxkeeper_peer::dial::connect;
+use oxkeeper_proto::election::write_lost;
+use oxkeeper_proto::frame;
+use oxkeeper_types::{ServerId, Zxid};
+use std::io::{self, ErrorKind, Read, Write};
+use std::net::SocketAddr;
+
+pub(super) const QUERY: (Zxid, Zxid) = (Zxid::NONE, Zxid(-2));
+const READY: [u8; 8] = *b"OXQUERY1";
+/// Sent by a member that has too many queries in progress.
+const BUSY: [u8; 8] = *b"OXQBUSY1";
+
+/// A frozen member delays a command by this much. Clients ping after a third of their session timeout.
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(2);
+const QUERY_BYTES_MAX: usize = 1 << 20;
+/// The sessions of some 300,000 connections.
+const RESPONSE_BYTES_MAX: usize = 64 << 20;
+
+/// Fails with [`ErrorKind::Unsupported`] if the member runs ZooKeeper or an older release, or has `incidentCommands=false`.
+pub(crate) fn query(shared: &PeerShared, member: ServerId, query: &[u8]) -> io::Result<Vec<u8>> {
+    // ZooKeeper logs an error for each query, and its votes carry no status.
+    if shared.server.history.member.state().peers.get(&member).is_some_and(Option::is_none) {
+        return Err(ErrorKind::Unsupported.into());
+    }
+    let mut response = Err(ErrorKind::NotFound.into());
+    for place in shared.directory.get().election_places(member) {
+        response = response.or_else(|_| query_at(shared, &place, query));
+    }
+    response
+}
+
+fn query_at(shared: &PeerShared, place: &Place, query: &[u8]) -> io::Result<Vec<u8>> {
+    let deadline = Instant::now() + TIMEOUT;
+    let (socket, _) = connect(shared.options.tls.as_ref(), place, deadline)?;
+    let (mut greeting, mut ready) = (Vec::new(), [0; READY.len()]);
+    write_lost(shared.options.me, QUERY.0, QUERY.1, &mut greeting);
+    shared.auth.initiate(&socket, &greeting, &place.host, &shared.directory.get().addresses(), deadline)?;
+    socket.set_read_timeout(Some(TIMEOUT)).and_then(|()| socket.set_write_timeout(Some(TIMEOUT)))?;
+    match (&socket).read_exact(&mut ready) {
+        Ok(()) if ready == READY => write_frame(&socket, query).and_then(|()| read_frame(&socket, RESPONSE_BYTES_MAX)),
+        Ok(()) if ready == BUSY => Err(io::Error::other("it has too many queries in progress")),
+        Err(error) if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut) => Err(error),
+        _ => Err(ErrorKind::Unsupported.into()),
+    }
+}
+
+/// Serves a query on a new thread.
+pub(super) fn respond(shared: &PeerShared, socket: TcpStream, address: SocketAddr) {
+    let incidents = &shared.server.history.incidents;
+    let Some(service) = incidents.service() else { return };
+    let socket = std::sync::Arc::new(socket);
+    let served = socket.clone();
+    let exchange = move || {
+        served.set_nonblocking(false)?;
+        served.set_nodelay(true)?;
+        served.set_read_timeout(Some(TIMEOUT)).and_then(|()| served.set_write_timeout(Some(TIMEOUT)))?;
+        (&*served).write_all(&READY)?;
+        write_frame(&served, &service.respond_to_peer(&read_frame(&served, QUERY_BYTES_MAX)?))
+    };
+    let work = move || exchange().unwrap_or_else(|error| tracing::debug!("query of {address}: {error}"));
+    if !incidents.peer_queries.spawn(&shared.core.supervisor, work) {
+        // The socket does not block. If the write fails, the peer sees a closed connection.
+        let _ = (&*socket).write_all(&BUSY);
+    }
+}
+
+fn write_frame(mut socket: &TcpStream, body: &[u8]) -> io::Result<()> {
+    let mut framed = Vec::new();
+    frame::append(&mut framed, |framed| framed.extend_from_slice(body));
+    socket.write_all(&framed).and_then(|()| socket.flush())
+}
+
+fn read_frame(mut socket: &TcpStream, bytes_max: usize) -> io::Result<Vec<u8>> {
+    let (mut length, mut body) = ([0; 4], Vec::new());
+    socket.read_exact(&mut length)?;
+    let length = u32::from_be_bytes(length) as usize;
+    if length > bytes_max {
+        return Err(io::Error::other(format!("a message of {length} bytes exceeds the limit of {bytes_max}")));
+    }
+    if socket.take(length as u64).read_to_end(&mut body)? < length {
+        return Err(ErrorKind::UnexpectedEof.into());
+    }
+    Ok(body)
+}

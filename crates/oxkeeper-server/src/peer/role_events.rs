@@ -1,0 +1,75 @@
+//! Records this member's view of elections and membership changes in the journal. `admin::incident` combines all members' views.
+
+use crate::observability::journal::{Event, Kind};
+use crate::shared::history::History;
+use oxkeeper_machine::time::Instant;
+use oxkeeper_types::ensemble::Ensemble;
+use oxkeeper_types::{ServerId, Zxid};
+use oxkeeper_zab::quorum::Quorums;
+use oxkeeper_zab::{LinkEnd, RoleChange};
+
+pub(super) struct RoleEvents {
+    me: ServerId,
+    /// `None` while this server does not serve.
+    leader: Option<ServerId>,
+    stopped_serving: Instant,
+    /// Why a link was closed, among the outputs that are being executed.
+    pub link_end: Option<LinkEnd>,
+    membership: Zxid,
+}
+
+impl RoleEvents {
+    pub fn new(me: ServerId) -> RoleEvents {
+        RoleEvents { me, leader: None, stopped_serving: Instant::now(), link_end: None, membership: Zxid::ZERO }
+    }
+
+    pub fn on_link_closed(&mut self, why: &LinkEnd) {
+        if !matches!(why, LinkEnd::RoleOver | LinkEnd::Replaced) {
+            self.link_end = Some(why.clone());
+        }
+    }
+
+    pub fn on_role(&mut self, history: &History, role: RoleChange) {
+        let (leader, epoch) = match role {
+            RoleChange::Leading { epoch } => (self.me, epoch),
+            RoleChange::Following { leader, serving: true } | RoleChange::Observing { leader, serving: true } => {
+                (leader, history.member.state().current_epoch)
+            }
+            _ => {
+                let Some(leader) = self.leader.take() else { return };
+                self.stopped_serving = Instant::now();
+                let lost = Event::now(Kind::LeaderLost, self.cause(leader));
+                return history.incidents.journal.record(Event { leader: Some(leader.0), ..lost });
+            }
+        };
+        if self.leader.replace(leader).is_none() {
+            let text = format!("server {} leads epoch {}", leader.0, epoch.0);
+            let joined = Event::lasting(Kind::Election, self.stopped_serving.elapsed().as_millis() as i64, text);
+            history.incidents.journal.record(Event { leader: Some(leader.0), epoch: Some(epoch.0), ..joined });
+        }
+    }
+
+    fn cause(&self, ServerId(leader): ServerId) -> String {
+        let ServerId(me) = self.me;
+        match &self.link_end {
+            Some(LinkEnd::DiskSilent) => format!("the disk of server {me} did not respond for syncLimit ticks"),
+            Some(LinkEnd::Misbehaved(why)) => format!("a peer of server {me} violated the protocol: {why}"),
+            _ if leader == me => format!("leader {me} lost its quorum or stepped down"),
+            Some(LinkEnd::Silent | LinkEnd::Unheard) => format!("leader {leader} stopped responding to server {me}"),
+            _ => format!("the connection of server {me} to leader {leader} closed"),
+        }
+    }
+
+    pub fn on_membership(&mut self, history: &History, active: &Ensemble) {
+        let known = history.startup.get().map_or(self.membership, |startup| startup.membership.max(self.membership));
+        // A new leader gives a configured membership the first zxid of its epoch.
+        if active.version() > known && active.version().counter() > 0 {
+            self.membership = active.version();
+            let voters = Quorums::of(active).voters();
+            let observers = Vec::from_iter(active.members().keys().filter(|id| !voters.contains(id)).map(|id| id.0));
+            let (version, voters) = (active.version(), Vec::from_iter(voters.iter().map(|id| id.0)));
+            let text = format!("the membership changed at {version}: voters {voters:?}, observers {observers:?}");
+            history.incidents.journal.note(Kind::Membership, text);
+        }
+    }
+}
