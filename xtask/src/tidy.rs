@@ -33,8 +33,8 @@ const EDGES: &[(&str, &[&str])] = &[
             "client", "incident", "launcher",
         ],
     ),
-    // `tree` for the text of a quota.
-    ("oxkeeper-cli", &["client", "recipes", "export", "config", "tree", "types"]),
+    // `tree` for the text of a quota, `incident` for times.
+    ("oxkeeper-cli", &["client", "recipes", "export", "incident", "config", "tree", "types"]),
     // `config` for the Commons CLI parser.
     ("oxkeeper-tools", &["config", "storage", "tree", "proto", "types"]),
     (
@@ -48,7 +48,7 @@ const EDGES: &[(&str, &[&str])] = &[
         "oxkeeper",
         &[
             "server", "machine", "backup", "cli", "tools", "scripts", "tls", "sasl", "zab", "config", "types",
-            "client", "proto", "recipes", "incident", "launcher",
+            "client", "proto", "recipes", "incident", "storage", "launcher",
         ],
     ),
     ("oxkeeper-compat", &["client", "recipes", "proto", "types", "storage", "tree", "launcher"]),

@@ -9,6 +9,8 @@ use std::fmt;
 const EXIT_FAILURE: u8 = 1;
 /// Of a start that cannot be.
 pub const EXIT_USAGE: u8 = 2;
+/// The answer was printed, but is incomplete.
+pub const EXIT_PARTIAL: u8 = 3;
 /// Of a command that nobody knows.
 pub const EXIT_NOT_FOUND: u8 = 127;
 

@@ -12,6 +12,7 @@ mod commands;
 mod dispatch;
 mod failure;
 mod files;
+mod incident;
 mod job;
 mod legacy;
 mod line;
@@ -61,6 +62,14 @@ pub fn run_zkcli(words: Vec<String>) -> ExitCode {
 /// Whether the shell has a command of this name.
 pub fn has_command(name: &str) -> bool {
     table::COMMANDS.find(name).is_some()
+}
+
+/// Prints the result of `oxkeeper changes` as the shell's `changes` does.
+#[doc(hidden)]
+pub fn print_changes(result: &serde_json::Value, is_json: bool) -> ExitCode {
+    let printer = Printer::new(if is_json { Output::Json } else { Output::Simple }, false);
+    let outcome = incident::changes::print(&printer, result);
+    ExitCode::from(printer.check_output().and(outcome).map_or_else(report, |()| 0))
 }
 
 fn start(words: Vec<String>, is_zkcli: bool) -> ExitCode {

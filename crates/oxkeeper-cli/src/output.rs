@@ -7,6 +7,7 @@ use comfy_table::{ContentArrangement, Table, presets};
 use oxkeeper_client::{Stat, WatchEvent};
 use serde::ser::{Serialize, SerializeMap, Serializer};
 use serde_json::Value;
+use std::borrow::Cow;
 
 /// Rows that a table collects before it is printed: a million of them take several tables.
 const TABLE_ROWS_MAX: usize = 1000;
@@ -35,15 +36,20 @@ impl Output {
 
 /// Names and values, in the order in which they are shown.
 #[derive(Clone, PartialEq, Debug, Default)]
-pub struct Fields(Vec<(&'static str, Value)>);
+pub struct Fields(Vec<(Cow<'static, str>, Value)>);
 
 impl Fields {
     pub fn new() -> Fields {
         Fields::default()
     }
     pub fn with(mut self, name: &'static str, value: impl Into<Value>) -> Fields {
-        self.0.push((name, value.into()));
+        self.0.push((name.into(), value.into()));
         self
+    }
+    /// The members of a JSON object.
+    pub fn of_object(object: &Value) -> Fields {
+        let members = object.as_object().into_iter().flatten();
+        Fields(members.map(|(name, value)| (name.clone().into(), value.clone())).collect())
     }
     /// Bytes as `name` where they are text, otherwise as base64.
     pub fn bytes(self, data: &[u8]) -> Fields {
@@ -128,7 +134,7 @@ impl Answer {
     pub fn end(&mut self) -> Option<String> {
         if !self.lines.is_empty() {
             let text = std::mem::take(&mut self.lines).join("\n");
-            self.fields.0.push(("text", text.into()));
+            self.fields.0.push(("text".into(), text.into()));
         }
         let fields = std::mem::take(&mut self.fields);
         let mut parts = Vec::new();
@@ -170,7 +176,7 @@ fn rows(rows: &[Fields]) -> String {
     }
     let mut table = empty_table();
     if let Some(first) = rows.first() {
-        table.set_header(first.0.iter().map(|(name, _)| *name));
+        table.set_header(first.0.iter().map(|(name, _)| name));
     }
     for row in rows {
         table.add_row(row.0.iter().map(|(_, value)| plain(value)));
@@ -181,7 +187,7 @@ fn rows(rows: &[Fields]) -> String {
 fn pairs(fields: &Fields) -> String {
     let mut table = empty_table();
     for (name, value) in &fields.0 {
-        table.add_row([(*name).to_owned(), plain(value)]);
+        table.add_row([name.to_string(), plain(value)]);
     }
     table.to_string()
 }

@@ -1,6 +1,6 @@
 //! Progress bars for commands that process many nodes.
 
-use indicatif::{ProgressBar, ProgressFinish, ProgressStyle, WeakProgressBar};
+use indicatif::{HumanCount, ProgressBar, ProgressFinish, ProgressStyle, WeakProgressBar};
 
 /// A bar on standard error, drawn only if that is a terminal. It is erased when the last clone is dropped.
 #[derive(Clone)]
@@ -25,6 +25,17 @@ impl Progress {
 
     pub fn advance(&self, nodes: usize) {
         self.0.inc(nodes as u64);
+    }
+
+    /// Shows how far a scan of transaction logs has come.
+    pub fn show_scan(&self, transactions: u64, bytes: u64, total_bytes: u64) {
+        let style = ProgressStyle::with_template("Reading the logs [{wide_bar}] {msg} transactions {elapsed}");
+        self.0.set_style(style.expect("the template is valid").progress_chars("=> "));
+        self.0.update(|state| {
+            state.set_len(total_bytes);
+            state.set_pos(bytes);
+        });
+        self.0.set_message(HumanCount(transactions).to_string());
     }
 
     /// Lets the printer erase the bar while it prints, without keeping the bar alive.

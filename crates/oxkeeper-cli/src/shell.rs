@@ -157,6 +157,15 @@ impl Shell {
         terminal::confirm(&format!("{what} Continue? [y/N] "))
     }
 
+    /// Like [`Shell::confirm`], but also asks for a command that was given as arguments.
+    pub fn confirm_on_terminal(&self, what: &str) -> bool {
+        if self.asks() || !terminal::can_ask() {
+            return self.confirm(what);
+        }
+        self.printer.flush();
+        terminal::confirm_on_stderr(&format!("{what} Continue? [y/N] "))
+    }
+
     /// Asks the server about a path, which is the user's: it is checked, and messages name it as it was given.
     pub async fn ask<T>(&self, path: &str, call: impl FnOnce(&str) -> Call<T>) -> Result<T, Failure> {
         let full = server_path(&self.client, path)?;

@@ -8,10 +8,24 @@ pub fn is_interactive() -> bool {
     stdin().is_terminal() && stdout().is_terminal()
 }
 
+/// Whether a question on standard error can be answered, even if the output goes elsewhere.
+pub fn can_ask() -> bool {
+    stdin().is_terminal() && stderr().is_terminal()
+}
+
 /// Whether the user says yes. Ctrl-C and Ctrl-D are no.
 pub fn confirm(question: &str) -> bool {
     let answer = rustyline::DefaultEditor::new().and_then(|mut editor| editor.readline(question));
-    answer.is_ok_and(|answer| ["y", "yes"].contains(&answer.trim().to_lowercase().as_str()))
+    answer.is_ok_and(|answer| is_yes(&answer))
+}
+
+pub fn confirm_on_stderr(question: &str) -> bool {
+    let answer = write!(stderr(), "{}", escaped(question)).ok().and_then(|()| stdin().lines().next()?.ok());
+    answer.is_some_and(|answer| is_yes(&answer))
+}
+
+fn is_yes(answer: &str) -> bool {
+    ["y", "yes"].contains(&answer.trim().to_lowercase().as_str())
 }
 
 /// Prompts without echo. `None` if standard input is not a terminal.

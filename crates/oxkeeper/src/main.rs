@@ -1,5 +1,6 @@
 //! The `oxkeeper` binary: arguments, signals, exit codes. Each sub-command is a module.
 
+mod changes;
 mod check;
 mod cleanup;
 mod four_letter_word;
@@ -51,6 +52,8 @@ enum Command {
     Backup(Box<oxkeeper_backup::BackupArguments>),
     /// Restore a backup to a point in time
     Restore(oxkeeper_backup::RestoreArguments),
+    /// Show the history of a node from a data directory or a backup
+    Changes(changes::ChangesArguments),
     /// Move a stopped member's data aside, so that it copies the ensemble's
     #[command(after_help = "The files go to version-2/replaced-ZXID; nothing is deleted.\n\n\
                             Example:\n  oxkeeper rejoin /etc/oxkeeper/zoo.cfg")]
@@ -130,6 +133,7 @@ fn main() -> ExitCode {
         Command::Backup(arguments) => arguments.run(),
         Command::Rejoin { zoo_cfg } => oxkeeper_tools::rejoin::run(server::place_in(&zoo_cfg)),
         Command::Restore(arguments) => arguments.run(),
+        Command::Changes(arguments) => arguments.run(),
         Command::Completions { shell } => generate::completions(shell),
         Command::Man { dir } => generate::man_pages(&dir),
         Command::Version => {

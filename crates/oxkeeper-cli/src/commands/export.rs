@@ -105,7 +105,7 @@ async fn import(shell: &mut Shell, arguments: Arguments) -> Outcome {
     let export = json::read(&bytes).map_err(|why| Failure::new(format!("{file}: {why}")))?;
     drop(bytes);
     let printer = &shell.printer;
-    let mode = Mode { is_dry, overwrites: true, is_forced, is_restore: true };
+    let mode = Mode { is_dry, overwrites: true, is_forced, is_restore: true, ..Mode::default() };
     let has_masked = !is_forced && export.entries.iter().any(|entry| entry.masked_id().is_some());
     if !is_dry && (shell.asks() || has_masked) {
         let checked =
@@ -141,7 +141,7 @@ async fn import_data(shell: &Shell, target: &Place, data: &[u8], is_dry: bool) -
     Ok(())
 }
 
-async fn put(
+pub(super) async fn put(
     target: &Place,
     json::Export { entries, sequences }: &json::Export,
     mode: Mode,

@@ -1,38 +1,19 @@
-//! `status` and `top`: all servers of the connect string in one table.
+//! `status`, and `top` without arguments: all servers of the connect string in one table.
 
-use crate::arguments::{Arguments, CommandOption, Takes};
+use crate::arguments::Arguments;
 use crate::command::{Command, Needs};
-use crate::commands::common::number;
 use crate::failure::{Failure, Outcome};
 use crate::output::{Fields, Output};
-use crate::screen::Screen;
 use crate::server_id;
 use crate::servers::{Answer, Report, ask_all};
 use crate::shell::Shell;
-use crate::signals::Signals;
 use crate::terminal::{Colour, Colours, escaped};
-use std::time::Duration;
-use tokio::time::sleep;
 
 pub const STATUS: Command = Command {
     needs: Needs::Nothing,
     about: "Print the state of each server in the connect string\nExits with status 1 if any of them is not serving.",
     examples: &[("status", "print ID, mode, zxid, lag, latency, connections, nodes and version")],
     ..Command::extension("status", |shell, arguments, _| Box::pin(status(shell, arguments)))
-};
-
-pub const TOP: Command = Command {
-    name: "top",
-    usage: "[-s seconds] [-n count]",
-    takes: Takes::Options(&[
-        CommandOption::value("s", "seconds between updates (default 2)"),
-        CommandOption::value("n", "exit after this many updates"),
-    ]),
-    lists_options: true,
-    about: "Monitor the servers until q or Ctrl-C",
-    examples: &[("top -s 1", "refresh every second")],
-    run: |shell, arguments, _| Box::pin(top(shell, arguments)),
-    ..STATUS
 };
 
 const HEAD: [&str; 11] =
@@ -72,55 +53,21 @@ async fn status(shell: &mut Shell, _: Arguments) -> Outcome {
     }
 }
 
-async fn top(shell: &mut Shell, arguments: Arguments) -> Outcome {
-    let seconds: f64 = number("-s", arguments.value("s").unwrap_or("2"))?;
-    if !(0.1..=3600.0).contains(&seconds) {
-        return Err(Failure::new(format!("-s {seconds}: expected seconds between 0.1 and 3600")));
-    }
-    let count_max: Option<u64> = arguments.value("n").map(|text| number("-n", text)).transpose()?;
-    let screen = if shell.printer.output() == Output::Simple { Screen::open(&shell.printer) } else { None };
-    let Some(screen) = screen else {
-        return look(shell, seconds, count_max, |reports, before| show(shell, reports, before)).await;
-    };
-    // The terminal must be restored before the shell exits.
-    let mut signals = Signals::catch()?;
-    let mut last = String::new();
-    let looks = look(shell, seconds, count_max, |reports, before| {
-        last = table(shell, reports, before);
-        let hint = format!("every {seconds} s; q quits");
-        screen.show(&format!("{last}\n\n{}", shell.printer.colours.paint(Colour::Grey, &hint)));
-    });
-    let outcome = tokio::select! {
-        outcome = looks => outcome,
-        () = screen.is_left() => Ok(()),
-        signal = signals.next() => Err(Failure::signalled(signal, "")),
-    };
-    drop(screen);
-    // What was seen last stays, below what was there before.
-    if !last.is_empty() {
-        shell.printer.out(&last);
-    }
-    outcome
-}
+/// What `top` showed last, for the request rates.
+#[derive(Default)]
+pub(super) struct Monitor(Vec<Report>);
 
-/// Asks the servers again and again; `show` gets what they say, and what they said before.
-async fn look(
-    shell: &Shell,
-    seconds: f64,
-    count_max: Option<u64>,
-    mut show: impl FnMut(&[Report], Option<&[Report]>),
-) -> Outcome {
-    let (mut count, mut before) = (0, Vec::new());
-    while count_max.is_none_or(|max| count < max) && !shell.printer.is_closed() {
-        if count > 0 {
-            sleep(Duration::from_secs_f64(seconds)).await;
+impl Monitor {
+    /// Returns the table if `is_screen`, and otherwise prints it.
+    pub async fn refresh(&mut self, shell: &Shell, is_screen: bool) -> Result<String, Failure> {
+        let reports = query(shell, &self.0).await?;
+        let before = std::mem::replace(&mut self.0, reports);
+        if is_screen {
+            return Ok(table(shell, &self.0, Some(&before)));
         }
-        let reports = query(shell, &before).await?;
-        show(&reports, Some(&before));
-        shell.printer.flush();
-        (before, count) = (reports, count + 1);
+        show(shell, &self.0, Some(&before));
+        Ok(String::new())
     }
-    Ok(())
 }
 
 fn show(shell: &Shell, reports: &[Report], before: Option<&[Report]>) {

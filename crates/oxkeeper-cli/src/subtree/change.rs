@@ -35,6 +35,10 @@ pub struct Mode {
     pub is_dry: bool,
     /// Updates nodes that exist. Otherwise they are an error.
     pub overwrites: bool,
+    /// With `overwrites`, leaves the data of existing nodes as it is.
+    pub keeps_data: bool,
+    /// The same for their ACLs.
+    pub keeps_acls: bool,
     /// Stores masked digests, and advances sequence counters at any cost.
     pub is_forced: bool,
     /// Keeps all sequence counters; see [`Counters::wanted`].
@@ -82,10 +86,10 @@ impl<'a> Changes<'a> {
                 self.counters.note_created(&entry.path);
                 continue;
             };
-            if data != entry.data {
+            if !self.mode.keeps_data && data != entry.data {
                 plan(Change::Data { before: data.len(), after: entry.data.len() }, stat.version);
             }
-            if !same_acl(&acl, &entry.acl) {
+            if !self.mode.keeps_acls && !same_acl(&acl, &entry.acl) {
                 plan(Change::Acl, stat.aversion);
             }
         }

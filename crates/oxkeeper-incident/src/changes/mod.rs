@@ -184,7 +184,7 @@ fn describe(
             let row = row(&entry.header, operation, change, (old.as_ref(), new), access);
             if !row["undo"].is_null() {
                 let siblings = change.siblings_since.filter(|_| path != top);
-                changes.undo_siblings = siblings.map(|since| recover_command(true, parent(path), since));
+                changes.undo_siblings = siblings.map(|since| recover_command("-R ", parent(path), since));
             }
             changes.rows.push((entry.header, row));
         });
@@ -206,9 +206,13 @@ fn row(
         _ => node?.data.as_ref().map(data_json),
     };
     let is_persistent = old.is_some_and(|old| !matches!(old.owner, Owner::Session(_)));
-    let undo = (is_persistent && !is_within(&change.path, path::SYSTEM)).then(|| {
-        recover_command(change.subtree_since.is_some(), &change.path, change.subtree_since.unwrap_or(header.zxid))
-    });
+    let option = match operation {
+        Operation::SetAcl => "-a ",
+        _ if change.subtree_since.is_some() => "-R ",
+        _ => "",
+    };
+    let undo = (is_persistent && !is_within(&change.path, path::SYSTEM))
+        .then(|| recover_command(option, &change.path, change.subtree_since.unwrap_or(header.zxid)));
     json!({
         "time_ms": header.time,
         "zxid": header.zxid.to_string(),
@@ -235,7 +239,7 @@ fn data_json(Data { start, length }: &Data) -> Value {
 }
 
 /// Quoted so that both the Oxkeeper shell and bash read the path as one word.
-fn recover_command(is_recursive: bool, path: &str, before: Zxid) -> String {
+fn recover_command(option: &str, path: &str, before: Zxid) -> String {
     let word = if path.chars().all(|c| c.is_alphanumeric() || "/-_.:@+=,".contains(c)) {
         path.to_owned()
     } else if path.contains('\'') {
@@ -243,7 +247,7 @@ fn recover_command(is_recursive: bool, path: &str, before: Zxid) -> String {
     } else {
         format!("'{path}'")
     };
-    format!("recover {}{word} {before}", if is_recursive { "-R " } else { "" })
+    format!("recover {option}{word} {before}")
 }
 
 /// Loads the newest readable snapshot from `base` on that precedes `zxid`, and returns its zxid.

@@ -1,0 +1,34 @@
+//! `events`: the ensemble's elections, stalls and repairs.
+
+use crate::arguments::{Arguments, CommandOption, Takes};
+use crate::command::Command;
+use crate::failure::Outcome;
+use crate::incident::columns::{self, Column, Format};
+use crate::incident::{self, Query};
+use crate::shell::Shell;
+
+pub const COMMAND: Command = Command {
+    usage: "[--since time] [--limit count]",
+    takes: Takes::Options(&[
+        CommandOption::value("-since", "a duration such as 2h, or a time"),
+        CommandOption::value("-limit", "show the newest events only (default 100)"),
+    ]),
+    lists_options: true,
+    about: "List elections and their causes, stalls and repairs\nNeeds all permissions on /.",
+    examples: &[("events --since 12h", "what happened overnight, on all members")],
+    ..Command::extension("events", |shell, arguments, _| Box::pin(run(shell, arguments)))
+};
+
+const COLUMNS: &[Column] = &[
+    ("time", "time_ms", Format::Time),
+    ("server", "server", Format::Number),
+    ("event", "kind", Format::Text),
+    ("duration", "duration_ms", Format::Millis),
+    ("details", "text", Format::Text),
+];
+
+async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
+    let result = Query::new("events").with_options(&arguments, &["limit"]).with_since(&arguments)?.send(shell).await?;
+    columns::print(&shell.printer, &result, COLUMNS);
+    incident::finish(&shell.printer, &result)
+}

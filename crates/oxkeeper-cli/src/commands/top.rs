@@ -1,0 +1,179 @@
+//! `top`: refreshes a table of the servers, the busiest clients or the busiest subtrees.
+
+use super::common::number;
+use super::status::Monitor;
+use crate::arguments::{Arguments, CommandOption, Takes};
+use crate::command::{Command, Needs};
+use crate::failure::{Failure, Outcome};
+use crate::incident::columns::{self, Column, Format};
+use crate::incident::{self, Query};
+use crate::output::Output;
+use crate::screen::Screen;
+use crate::shell::Shell;
+use crate::signals::Signals;
+use crate::terminal::{Colour, escaped};
+use serde_json::Value;
+use std::time::Duration;
+use tokio::time::sleep;
+
+pub const COMMAND: Command = Command {
+    usage: "[-s seconds] [-n count] [clients | paths [path]]",
+    takes: Takes::Options(&[
+        CommandOption::value("s", "seconds between updates (default 2)"),
+        CommandOption::value("n", "exit after this many updates"),
+        CommandOption::value("-sort", "requests (default), bytes, time, or growth of paths"),
+        CommandOption::value("-by", "group clients by session (default), address or identity"),
+        CommandOption::value("-depth", "levels below the path (default 3)"),
+        CommandOption::value("-limit", "rows to show (default 20)"),
+    ]),
+    words: (0, 2),
+    lists_options: true,
+    needs: Needs::Nothing,
+    about: "Monitor servers, clients or subtrees until q or Ctrl-C\n\
+            Clients and paths need all permissions on /, and print once unless on a\n\
+            terminal or given -s or -n. A ~ marks an estimate.",
+    examples: &[
+        ("top -s 1", "the servers, every second"),
+        ("top clients --by address", "the busiest hosts"),
+        ("top paths /app --sort growth", "what grew in the last hour"),
+    ],
+    ..Command::extension("top", |shell, arguments, _| Box::pin(run(shell, arguments)))
+};
+
+const CLIENTS: &[Column] = &[
+    ("session", "session", Format::Text),
+    ("address", "address", Format::Text),
+    ("identity", "identity", Format::Text),
+    ("server", "servers", Format::Text),
+    ("reads/s", "reads_per_second", Format::Rate),
+    ("writes/s", "writes_per_second", Format::Rate),
+    ("bytes/s", "bytes_per_second", Format::ByteRate),
+    ("ms/s", "server_ms_per_second", Format::Rate),
+    ("busiest path", "top_path", Format::Text),
+];
+
+const PATHS: &[Column] = &[
+    ("path", "path", Format::Text),
+    ("reads/s", "reads_per_second", Format::Rate),
+    ("writes/s", "writes_per_second", Format::Rate),
+    ("bytes/s", "bytes_per_second", Format::ByteRate),
+    ("ms/s", "server_ms_per_second", Format::Rate),
+    ("nodes", "nodes", Format::Number),
+    ("growth", "nodes_growth", Format::Growth),
+    ("data", "data_bytes", Format::Bytes),
+    ("growth", "bytes_growth", Format::ByteGrowth),
+    ("busiest client", "top_client", Format::Text),
+];
+
+enum View {
+    Servers(Monitor),
+    Traffic(Query, &'static [Column]),
+}
+
+impl View {
+    fn of(shell: &Shell, arguments: &Arguments) -> Result<View, Failure> {
+        let options = ["sort", "by", "depth", "limit"];
+        let query = |name| Query::new(name).with_options(arguments, &options);
+        let misused = |why: String| Err(COMMAND.misused(Failure::new(why)));
+        let allowed: &[&str] = match arguments.get(0) {
+            None | Some("servers") => &[],
+            Some("clients") => &["sort", "by", "limit"],
+            Some("paths") => &["sort", "depth", "limit"],
+            Some(word) => return misused(format!("unknown view '{word}'")),
+        };
+        if let Some(option) = options.iter().find(|name| arguments.has(&format!("-{name}")) && !allowed.contains(name))
+        {
+            return misused(format!("--{option} does not apply to {}", arguments.get(0).unwrap_or("servers")));
+        }
+        match (arguments.get(0), arguments.get(1)) {
+            (Some("paths"), None) => Ok(View::Traffic(query("top_paths"), PATHS)),
+            (Some("paths"), Some(path)) => Ok(View::Traffic(query("top_paths").with_path(shell, path)?, PATHS)),
+            (_, Some(word)) => misused(format!("unexpected argument '{word}'")),
+            (Some("clients"), None) => Ok(View::Traffic(query("top_clients"), CLIENTS)),
+            (_, None) => Ok(View::Servers(Monitor::default())),
+        }
+    }
+
+    /// Returns the text if `is_screen`, and otherwise prints it. The outcome is a failure if the answer is partial.
+    async fn refresh(&mut self, shell: &Shell, is_screen: bool) -> Result<(String, Outcome), Failure> {
+        let (query, columns) = match self {
+            View::Servers(monitor) => return Ok((monitor.refresh(shell, is_screen).await?, Ok(()))),
+            View::Traffic(query, columns) => (query, columns),
+        };
+        let result = query.send(shell).await?;
+        if !is_screen {
+            columns::print(&shell.printer, &result, columns);
+            shell.printer.err(&periods(&result));
+            return Ok((String::new(), incident::finish(&shell.printer, &result)));
+        }
+        let mut lines = vec![columns::table(shell.printer.colours, &result, columns), periods(&result)];
+        lines.extend(incident::notes(&result).map(|note| format!("note: {}", escaped(note))));
+        Ok((lines.join("\n"), incident::check_complete(&result)))
+    }
+}
+
+fn periods(result: &Value) -> String {
+    let rates = format!("rates over the last {:.0} s", result["window_seconds"].as_f64().unwrap_or(0.0));
+    match result["growth_seconds"].as_u64() {
+        Some(seconds @ ..120) => format!("{rates}, growth over the last {seconds} s"),
+        Some(seconds) => format!("{rates}, growth over the last {} min", seconds / 60),
+        None => rates,
+    }
+}
+
+async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
+    let seconds: f64 = number("-s", arguments.value("s").unwrap_or("2"))?;
+    if !(0.1..=3600.0).contains(&seconds) {
+        return Err(Failure::new(format!("-s {seconds}: expected seconds between 0.1 and 3600")));
+    }
+    let count: Option<u64> = arguments.value("n").map(|text| number("-n", text)).transpose()?;
+    let view = View::of(shell, &arguments)?;
+    let screen = if shell.printer.output() == Output::Simple { Screen::open(&shell.printer) } else { None };
+    let Some(screen) = screen else {
+        let is_single = matches!(view, View::Traffic(..)) && !arguments.has("s");
+        return repeat(shell, view, seconds, count.or(is_single.then_some(1)), None).await;
+    };
+    // The terminal must be restored before the shell exits.
+    let mut signals = Signals::catch()?;
+    let mut last = String::new();
+    let hint = shell.printer.colours.paint(Colour::Grey, &format!("every {seconds} s; q quits"));
+    let mut show = |text| {
+        last = text;
+        screen.show(&format!("{last}\n\n{hint}"));
+    };
+    let outcome = tokio::select! {
+        outcome = repeat(shell, view, seconds, count, Some(&mut show)) => outcome,
+        () = screen.is_left() => Ok(()),
+        signal = signals.next() => Err(Failure::signalled(signal, "")),
+    };
+    drop(screen);
+    // The last table stays in the scrollback.
+    if !last.is_empty() {
+        shell.printer.out(&last);
+    }
+    outcome
+}
+
+async fn repeat(
+    shell: &Shell,
+    mut view: View,
+    seconds: f64,
+    count_max: Option<u64>,
+    mut screen: Option<&mut dyn FnMut(String)>,
+) -> Outcome {
+    let (mut count, mut outcome) = (0, Ok(()));
+    while count_max.is_none_or(|max| count < max) && !shell.printer.is_closed() {
+        if count > 0 {
+            sleep(Duration::from_secs_f64(seconds)).await;
+        }
+        let text;
+        (text, outcome) = view.refresh(shell, screen.is_some()).await?;
+        if let Some(show) = &mut screen {
+            show(text);
+        }
+        shell.printer.end_answer();
+        shell.printer.flush();
+        count += 1;
+    }
+    outcome
+}

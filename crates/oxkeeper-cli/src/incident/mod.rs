@@ -1,0 +1,123 @@
+//! Sends incident queries to the server, which answers for the whole ensemble, and prints their results.
+
+pub(crate) mod changes;
+pub(crate) mod columns;
+
+use crate::arguments::Arguments;
+use crate::failure::{EXIT_PARTIAL, Failure, Outcome};
+use crate::place;
+use crate::printer::Printer;
+use crate::shell::Shell;
+use crate::signals::Signals;
+use crate::terminal::escaped;
+use oxkeeper_client::{ClientError, OpCode, call};
+use oxkeeper_incident::time::{Since, time_text};
+use serde_json::Value;
+use std::time::Duration;
+
+/// The server also cancels a scan that is no longer polled.
+const CANCEL_TIMEOUT: Duration = Duration::from_secs(1);
+
+pub(crate) struct Query {
+    name: &'static str,
+    parameters: Vec<(&'static str, String)>,
+}
+
+impl Query {
+    pub fn new(name: &'static str) -> Query {
+        Query { name, parameters: Vec::new() }
+    }
+
+    pub fn with(mut self, name: &'static str, value: impl ToString) -> Query {
+        self.parameters.push((name, value.to_string()));
+        self
+    }
+
+    /// Passes on long options under their own names. The server validates them.
+    pub fn with_options(self, arguments: &Arguments, names: &[&'static str]) -> Query {
+        let given = names.iter().filter_map(|name| Some((*name, arguments.value(&format!("-{name}"))?)));
+        given.fold(self, |query, (name, value)| query.with(name, value))
+    }
+
+    pub fn with_path(self, shell: &Shell, word: &str) -> Result<Query, Failure> {
+        match shell.client().chroot() {
+            "" => Ok(self.with("path", place::or_here(shell, Some(word))?)),
+            // The results, and the commands in them, have full paths.
+            chroot => Err(Failure::new(format!("this command needs full paths; connect without the chroot {chroot}"))),
+        }
+    }
+
+    /// Resolves `--since` here, because the server may be in another time zone.
+    pub fn with_since(self, arguments: &Arguments) -> Result<Query, Failure> {
+        let Some(text) = arguments.value("-since") else { return Ok(self) };
+        Ok(match Since::parse(text).map_err(|why| Failure::new(format!("--since {text}: {why}")))? {
+            Since::Time(millis) => self.with("since", time_text(millis)),
+            Since::Zxid(zxid) => self.with("since", zxid),
+        })
+    }
+
+    pub async fn send(&self, shell: &Shell) -> Result<Value, Failure> {
+        let parameters = form_urlencoded::Serializer::new(String::new()).extend_pairs(&self.parameters).finish();
+        let request = format!("query {}?{parameters}", self.name);
+        // The result replaces the path of this sync. A server without the feature echoes it.
+        let body = [&(request.len() as u32).to_be_bytes(), request.as_bytes()].concat();
+        let send = || shell.client().call(call::raw(OpCode::Sync, "", body.clone()));
+        let mut response = send().await;
+        if matches!(response, Err(ClientError::ConnectionLost { .. })) && self.name != "kill_session" {
+            response = send().await;
+        }
+        let response = response.map_err(|error| Failure::of(error, "/"))?;
+        let unsupported =
+            "this server runs ZooKeeper or an older Oxkeeper, or has incidentCommands=false; connect to another member";
+        let result: Value =
+            serde_json::from_slice(response.get(4..).unwrap_or_default()).map_err(|_| Failure::new(unsupported))?;
+        match result["error"].as_str() {
+            Some(error) => Err(Failure::new(error)),
+            None => Ok(result),
+        }
+    }
+
+    /// Sends a query that starts a scan of the logs, and waits for its result.
+    pub async fn scan(&self, shell: &Shell) -> Result<Value, Failure> {
+        let (mut signals, progress) = (Signals::catch()?, shell.printer.progress(""));
+        let mut scan: Option<String> = None;
+        loop {
+            let poll = scan.as_ref().map(|id| Query::new(self.name).with("scan", id));
+            let result = tokio::select! {
+                result = poll.as_ref().unwrap_or(self).send(shell) => result?,
+                signal = signals.next() => {
+                    if let Some(poll) = poll {
+                        let _ = tokio::time::timeout(CANCEL_TIMEOUT, poll.with("cancel", true).send(shell)).await;
+                    }
+                    return Err(Failure::signalled(signal, "cancelled"));
+                }
+            };
+            let Some(id) = result["scan"].as_str() else { return Ok(result) };
+            let count = |name: &str| result["progress"][name].as_u64().unwrap_or(0);
+            progress.show_scan(count("transactions"), count("bytes"), count("total_bytes"));
+            scan = Some(id.to_owned());
+        }
+    }
+}
+
+pub(crate) fn rows(result: &Value) -> &[Value] {
+    result["rows"].as_array().map_or(&[], Vec::as_slice)
+}
+
+pub(crate) fn notes(result: &Value) -> impl Iterator<Item = &str> {
+    result["notes"].as_array().into_iter().flatten().filter_map(Value::as_str)
+}
+
+pub(crate) fn check_complete(result: &Value) -> Outcome {
+    match result["partial"] == true {
+        true => Err(Failure { message: "this answer is partial; see the notes above".into(), exit_code: EXIT_PARTIAL }),
+        false => Ok(()),
+    }
+}
+
+/// Prints the notes below the rows.
+pub(crate) fn finish(printer: &Printer, result: &Value) -> Outcome {
+    printer.end_answer();
+    notes(result).for_each(|note| printer.err(&format!("note: {}", escaped(note))));
+    check_complete(result)
+}
