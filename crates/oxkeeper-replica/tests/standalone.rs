@@ -110,6 +110,21 @@ fn session_close_deletes_ephemerals_and_disconnects() {
 }
 
 #[test]
+fn killing_a_session_twice_logs_one_close() {
+    let mut s = server();
+    let (owner, other) = (s.client(), s.client());
+    create(&mut s, owner, "/e", 1);
+    let (session, before) = (s.session(owner), s.state.tree.last_processed());
+    s.auto_sync = false;
+    (0..2).for_each(|_| s.input(oxkeeper_replica::Event::KillSession(session)));
+    s.auto_sync = true;
+    s.input(oxkeeper_replica::Event::KillSession(SessionId(42)));
+    assert_eq!((s.got(owner).last(), &s.got(other)[..]), (Some(&Got::Closed), &[][..]));
+    assert!(s.state.tree.node("/e").is_none() && !s.state.tree.sessions().contains(session));
+    assert_eq!(s.state.tree.last_processed().0, before.0 + 1);
+}
+
+#[test]
 fn only_idle_sessions_expire() {
     let mut s = server();
     let (silent, heard) = (s.client(), s.client());

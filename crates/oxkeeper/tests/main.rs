@@ -16,6 +16,7 @@ mod file_check;
 mod file_tools;
 mod full_disks;
 mod help;
+mod incidents;
 mod kept_nodes;
 mod linearizable;
 mod local_sessions;

@@ -73,7 +73,7 @@ impl Server {
         }
     }
 
-    pub fn input(&mut self, input: Input) {
+    pub fn input(&mut self, input: impl Into<oxkeeper_replica::Event>) {
         let mut out = Effects::default();
         self.replica.handle(&self.state, self.now, input, &mut out);
         self.carry_out(out);

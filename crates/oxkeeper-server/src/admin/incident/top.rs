@@ -13,6 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 
 const DEPTH_MAX: usize = 16;
+const NEGLIGIBLE_SHARE: f64 = 0.02;
 
 #[derive(Serialize, Deserialize)]
 pub(super) struct Traffic {
@@ -223,14 +224,29 @@ struct Subtree<'a> {
     is_estimate: bool,
 }
 
-/// Leaves out a node if one of its children accounts for all of it.
+impl Subtree<'_> {
+    fn measures(&self) -> [f64; 5] {
+        let Subtree { rates, growth, .. } = self;
+        [rates.reads + rates.writes, rates.bytes, rates.millis, growth.nodes.abs() as f64, growth.bytes.abs() as f64]
+    }
+}
+
+/// Leaves out a node if one of its children accounts for all of it, or if it is a negligible part of its parent.
 fn rank_subtrees<'a>(groups: BTreeMap<&'a str, Subtree<'a>>, top: &str, sort: &str) -> Vec<(&'a str, Subtree<'a>)> {
-    let explains_parent = |(path, child): (&&'a str, &Subtree)| {
-        let parent = oxkeeper_types::path::parent(path).filter(|_| depth_below(top, path) > 0)?;
-        groups.get(parent).filter(|parent| (parent.rates, parent.growth) == (child.rates, child.growth)).map(|_| parent)
-    };
-    let explained: BTreeSet<&str> = groups.iter().filter_map(explains_parent).collect();
-    let mut ranked = Vec::from_iter(groups.into_iter().filter(|(path, _)| !explained.contains(path)));
+    let mut omitted = BTreeSet::new();
+    for (path, child) in groups.iter().filter(|(path, _)| depth_below(top, path) > 1) {
+        let Some((above, parent)) = oxkeeper_types::path::parent(path).and_then(|above| groups.get_key_value(above))
+        else {
+            continue;
+        };
+        if (parent.rates, parent.growth) == (child.rates, child.growth) {
+            omitted.insert(*above);
+        } else if child.measures().into_iter().zip(parent.measures()).all(|(part, all)| part <= all * NEGLIGIBLE_SHARE)
+        {
+            omitted.insert(*path);
+        }
+    }
+    let mut ranked = Vec::from_iter(groups.into_iter().filter(|(path, _)| !omitted.contains(path)));
     ranked.sort_by(|(_, a), (_, b)| {
         let (rate, growth) = (b.rates.by(sort).total_cmp(&a.rates.by(sort)), b.growth.rank().cmp(&a.growth.rank()));
         if sort == "growth" { growth.then(rate) } else { rate.then(growth) }
