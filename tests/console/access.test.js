@@ -1,14 +1,15 @@
 // The console's API: who gets in, what the ACLs let them do, paging and limits.
 
 import assert from "node:assert/strict";
+import { execFileSync } from "node:child_process";
 import { once } from "node:events";
 import { readFileSync, writeFileSync } from "node:fs";
 import http from "node:http";
 import https from "node:https";
 import { text } from "node:stream/consumers";
 import { after, test } from "node:test";
-import { READ, anyone, digest, only, openClient } from "./client.js";
-import { OXKEEPER, WORK, certificate, start, stopAll, until } from "./servers.js";
+import { ALL, READ, anyone, digest, only, openClient } from "./client.js";
+import { OXKEEPER, WORK, certificate, mode, start, stopAll, until } from "./servers.js";
 
 const [server] = await start({
   "admin.console.writable": true,
@@ -73,6 +74,8 @@ test("it is off by default, and read-only once enabled", async () => {
   const [to] = await start();
   for (const method of ["POST", "PUT", "DELETE"])
     assert.match((await expectStatus(403, `${method} node?path=/a`, { to })).error, /read-only/);
+  for (const target of ["PUT acl?path=/a", "DELETE subtree?path=/a", "POST incident/kill_session?id=0x1"])
+    assert.match((await expectStatus(403, target, { to })).error, /read-only/);
 });
 
 test("a mistyped setting stops the start", async () => {
@@ -99,7 +102,17 @@ test("foreign Host and Origin headers are refused", async () => {
 test("away from loopback every request needs a login", async () => {
   const user = await as("guest");
   for (const headers of [{ host: "console.example.com" }, { "x-forwarded-for": "127.0.0.1" }]) {
-    for (const name of ["login", "ensemble", "node", "children", "search", "top", "sessions", "session"])
+    for (const name of [
+      "login",
+      "ensemble",
+      "node",
+      "children",
+      "search",
+      "top",
+      "export",
+      "subtree",
+      "incident/sessions",
+    ])
       await expectStatus(401, `GET ${name}`, { headers });
     await expectStatus(401, "POST node?path=/queue/a", { headers });
     await expectStatus(200, "GET ensemble", { headers: { ...headers, ...user.headers } });
@@ -212,14 +225,22 @@ test("search and rankings reveal nothing in or below an unreadable node", async 
   assert.deepEqual(await scan("search?path=/queue&q=needle"), []);
 });
 
-test("sessions are for administrators, and their paths obey ACLs", async () => {
-  const detail = `GET session?id=${client.session}`;
-  for (const target of ["GET sessions", detail]) await expectStatus(403, target, await as("app"));
-  const { address, ephemerals, ephemeralPaths, watches, watchedPaths } = await call(detail, await as("admin"));
+test("incident reports are for administrators, and their paths obey ACLs", async () => {
+  const detail = `session?id=${client.session}`;
+  const [app, admin] = [await as("app"), await as("admin")];
+  for (const name of ["top_clients", "top_paths", "sessions", detail, "owner?path=/", "events", "changes?path=/"])
+    await expectStatus(403, `GET incident/${name}`, app);
+  await expectStatus(403, `POST incident/kill_${detail}`, app);
+  assert.notEqual((await call(`GET incident/kill_${detail}`, admin)).status, 200);
+  const [{ address, ephemerals, ephemeral_paths, watches, watched_paths }] = (
+    await call(`GET incident/${detail}`, admin)
+  ).rows;
   assert.deepEqual(
-    [address, ephemerals, ephemeralPaths, watches, watchedPaths],
+    [address, ephemerals, ephemeral_paths, watches, watched_paths],
     [client.address, 1, [], 3, ["/private", "/public"]],
   );
+  await expectStatus(400, "GET incident/session?id=none", admin);
+  await expectStatus(404, "GET incident/session?id=0x1", admin);
 });
 
 test("writes obey ACLs and versions, and are audited", async () => {
@@ -256,7 +277,9 @@ test("bad and oversized requests get a reason", async () => {
     "search?path=/",
     "top?by=x",
     "top?by=bytes&slot=-1",
-    "session?id=1",
+    "children?path=/&order=size",
+    "children?path=/&from=a/b",
+    "export?path=a",
   ];
   for (const target of malformed) assert.ok((await expectStatus(400, `GET ${target}`)).error);
   await expectStatus(200, "GET top?by=bytes&slot=18446744073709551615");
@@ -267,23 +290,150 @@ test("bad and oversized requests get a reason", async () => {
   await expectStatus(413, "POST node?path=/queue/a", { body: Buffer.alloc(0xfffff) });
 });
 
-test("pages and searches cover every child once", async () => {
-  const names = Array.from({ length: 2100 }, (_, n) => `job-${n}`);
-  for (const [start, end, sorted] of [
-    [0, 250, true],
-    [250, 2100, false],
-  ]) {
-    await Promise.all(names.slice(start, end).map((name) => client.create(`/queue/${name}`)));
-    const listed = [];
-    for (let from = ""; from !== null;) {
-      const page = await call(`GET children?path=/queue&from=${from}`);
-      assert.ok(page.rows.length <= 100 && page.sorted === sorted);
-      listed.push(...page.rows.map(({ name }) => name));
-      from = page.next;
-    }
-    assert.deepEqual(sorted ? listed : listed.sort(), names.slice(0, end).sort());
+async function listAll(path, order, options) {
+  const names = [];
+  for (let from = ""; from !== null;) {
+    const page = await expectStatus(200, `GET children?${new URLSearchParams({ path, order, from })}`, options);
+    assert.ok(page.rows.length <= 100);
+    names.push(...page.rows.map(({ name }) => name));
+    from = page.next;
   }
+  return names;
+}
+
+test("pages and searches cover every child once, by name and by age", async () => {
+  const names = Array.from({ length: 450 }, (_, n) => `job-${n}`);
+  const shuffled = names.map((_, n) => names[(n * 7) % names.length]);
+  await Promise.all(shuffled.map((name) => client.create(`/queue/${name}`)));
+  assert.deepEqual(await listAll("/queue", "name"), names);
+  assert.deepEqual(await listAll("/queue", "newest"), [...shuffled].reverse());
   assert.deepEqual(await scan("search?path=/&q=ue/job"), names.map((name) => `/queue/${name}`).sort());
-  await client.delete("/queue/job-100");
-  assert.ok((await call("GET children?path=/queue&from=job-100")).restarted);
+  for (const order of ["name", "newest"]) {
+    const target = `GET children?path=/queue&order=${order}&from=`;
+    const { next } = await call(target);
+    const [first, second] = (await call(target + next)).rows;
+    await client.delete(`/queue/${first.name}`);
+    assert.deepEqual((await call(target + next)).rows[0], second);
+  }
+});
+
+test("the newest child is on the first page, also after a restart", async () => {
+  const total = process.env.TEST_FULL === "yes" ? 50_000 : 2000;
+  const [to] = await start({ snapCount: total / 4 });
+  const writer = await openClient(to);
+  await writer.create("/q");
+  const names = Array.from({ length: total }, (_, n) => `${(n * 7919) % total}`);
+  await Promise.all(names.map((name) => writer.create(`/q/${name}`)));
+  const newest = async () => (await call("GET children?path=/q&order=newest", { to })).rows.map(({ name }) => name);
+  assert.deepEqual(await newest(), names.slice(-100).reverse());
+  await to.kill();
+  to.start();
+  await until(() => mode(to));
+  assert.deepEqual(await newest(), names.slice(-100).reverse());
+});
+
+test("an ACL is validated, reviewed and saved with a version check", async () => {
+  const [app, guest] = [await as("app"), await as("guest")];
+  await client.create("/queue/guarded", "", [anyone(READ), only("app")]);
+  const { czxid, acl: masked } = await call("GET node?path=/queue/guarded");
+  const put = (status, acl, { user = app, params = "version=0" } = {}) =>
+    expectStatus(status, `PUT acl?path=/queue/guarded&czxid=${czxid}&${params}`, {
+      ...user,
+      body: JSON.stringify(acl),
+    });
+  const entry = (scheme, id, perms = ALL) => ({ scheme, id, perms });
+  await put(403, [entry("world", "anyone")], { user: guest });
+  for (const [acl, reason] of [
+    [masked, /entry 2: the digest is masked/],
+    [[entry("digest", "app:app-password")], /not the password/],
+    [[entry("world", "all")], /world:anyone/],
+    [[entry("ip", "10.0.0")], /address/],
+    [[entry("nonsense", "a")], /scheme/],
+    [[entry("world", "anyone", 32)], /perms/],
+    [[null], /entry 1/],
+    [[], /at least one/],
+    [{}, /array/],
+  ]) {
+    assert.match((await put(400, acl)).error, reason);
+  }
+  await put(400, [entry("auth", "")], { params: "version=-1" });
+  const review = (acl) => put(200, acl, { params: "version=0&review=true" });
+  assert.equal((await review([entry("world", "anyone", READ)])).lost, ALL - READ);
+  const { acl, lost } = await review([entry("auth", "")]);
+  assert.deepEqual([acl, lost], [[entry("digest", digest("app"))], 0]);
+  await expectStatus(200, "GET node?path=/queue/guarded", guest);
+  await put(200, acl);
+  await expectStatus(403, "GET node?path=/queue/guarded", guest);
+  await put(409, acl);
+});
+
+/** Sends requests until the subtree is gone or one reports an error. */
+async function deleteSubtree(path, options) {
+  const { czxid } = await call(`GET node?path=${path}`, options);
+  for (let total = 0; ;) {
+    const { deleted, remaining, error } = await expectStatus(
+      200,
+      `DELETE subtree?path=${path}&czxid=${czxid}`,
+      options,
+    );
+    total += deleted;
+    if (error || !remaining) return [total, remaining, error];
+  }
+}
+
+test("a subtree is deleted in requests that fit jute.maxbuffer", async () => {
+  const [to] = await start({ "admin.console.writable": true, "jute.maxbuffer": 8192 });
+  const writer = await openClient(to);
+  const leaves = Array.from({ length: 600 }, (_, n) => `/old/${n % 2 ? "a/" : ""}${"n".repeat(50)}${n}`);
+  const paths = ["/old", "/old/a", ...leaves, `/old/${"long".repeat(1500)}`];
+  await Promise.all([...paths, "/older"].map((path) => writer.create(path)));
+  await writer.createEphemeral("/old/a/lock");
+  const { nodes, ephemerals } = await call("GET subtree?path=/old", { to });
+  assert.deepEqual([nodes, ephemerals], [paths.length + 1, 1]);
+  await expectStatus(409, "DELETE subtree?path=/old&czxid=0x1", { to });
+  for (const path of ["/", "/zookeeper", "/zookeeper/quota"])
+    for (const method of ["GET", "DELETE"]) await expectStatus(400, `${method} subtree?path=${path}`, { to });
+  assert.deepEqual(await deleteSubtree("/old", { to }), [nodes, 0, null]);
+  assert.deepEqual(await listAll("/", "name", { to }), ["older", "zookeeper"]);
+});
+
+test("a deletion obeys ACLs, and says what remains", async () => {
+  const paths = ["/queue/mixed", ...Array.from({ length: 520 }, (_, n) => `/queue/mixed/${n}`)];
+  await Promise.all(paths.map((path) => client.create(path)));
+  await client.create("/queue/mixed/kept", "", [anyone(READ), only("app")]);
+  await client.create("/queue/mixed/kept/child");
+  const reason = "you lack DELETE permission on /queue/mixed/kept";
+  assert.equal((await expectStatus(403, "GET subtree?path=/queue/mixed")).error, reason);
+  assert.deepEqual(await deleteSubtree("/queue/mixed"), [500, 23, reason]);
+  assert.deepEqual(await deleteSubtree("/queue/mixed", await as("app")), [23, 0, null]);
+});
+
+test("an export equals the shell's, and the shell imports it", async () => {
+  const [to] = await start();
+  const shell = (...words) =>
+    String(execFileSync(OXKEEPER[0], ["cli", "-server", `127.0.0.1:${to.port}`, ...words], { stdio: "pipe" }));
+  const writer = await openClient(to, "app");
+  await writer.create("/app", 'é "text"\n');
+  await writer.create("/app/b", Buffer.of(0, 255), [anyone(ALL), only("app")]);
+  for (const path of ["/app/a", "/app/a-", "/app/a/x", "/app/gone"]) await writer.create(path);
+  await writer.delete("/app/gone");
+  await writer.createEphemeral("/app/lock");
+  for (const path of ["/", "/app"]) {
+    shell("export", "-R", path, `${WORK}/shell.json`);
+    assert.equal((await call(`GET export?path=${path}`, { to })).file, readFileSync(`${WORK}/shell.json`, "utf8"));
+  }
+  const { file, nodes, ephemerals, masked } = await call("GET export?path=/app", { to });
+  assert.deepEqual([nodes, ephemerals, masked], [5, 1, 0]);
+  writeFileSync(`${WORK}/console.json`, file);
+  shell("import", "-R", "/copy", `${WORK}/console.json`);
+  assert.equal((await call("GET export?path=/copy", { to })).file, file.replace("/app", "/copy"));
+});
+
+test("an export obeys ACLs and is bounded", async () => {
+  assert.match((await expectStatus(403, "GET export?path=/")).error, /READ permission on \/private$/);
+  const { file, masked } = await call("GET export?path=/public");
+  assert.ok(masked === 1 && !file.includes(digest("app")));
+  await client.create("/queue/large");
+  await Promise.all(Array.from({ length: 17 }, (_, n) => client.create(`/queue/large/${n}`, Buffer.alloc(1_000_000))));
+  assert.match((await expectStatus(413, "GET export?path=/queue/large")).error, /oxkeeper cli export -R/);
 });

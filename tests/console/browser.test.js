@@ -9,7 +9,9 @@ import { execSync } from "node:child_process";
 import { readFileSync } from "node:fs";
 import { basename } from "node:path";
 import { after, afterEach, test } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
 import { chromium } from "playwright-core";
+import { only, openClient } from "./client.js";
 import { CONFIG, SETTINGS, populate, underLoad } from "./sample.js";
 import { OXKEEPER, PATIENCE_MS, ROOT, ZOOKEEPER, certificate, mode, start, stopAll, until } from "./servers.js";
 
@@ -116,7 +118,7 @@ test("the ensemble page shows roles, versions, certificates and live plots", asy
 
 test("a user without permission is told so, and gains access by logging in", async () => {
   await follow("Sessions");
-  await see("ADMIN permission on /");
+  await see("Permission denied");
   await open(CONFIG);
   await see("No write permission");
   await page.goto("/ui/tree/services/billing");
@@ -156,6 +158,11 @@ test("children come in pages, and changes appear by themselves", async () => {
   await see("job-1100");
   await press("Previous");
   await see("job-1000");
+  await press("Newest first");
+  await see("job-1249");
+  await open("/jobs/job-1034");
+  await see("job-1034", region("Children of jobs"));
+  await press("By name");
   await open("/jobs/job-1234");
   await see("job-1234", region("Children of jobs"));
   await page.getByLabel("Search in /jobs").fill("job-");
@@ -209,6 +216,85 @@ test("sessions show addresses from every member, ephemerals and watches", async 
   await see("/services/checkout/leader", region("Ephemeral nodes"));
   await see(CONFIG, region("Watches"));
   await inspect("session");
+});
+
+test("activity names the busiest client and subtree", async () => {
+  await underLoad([client], async () => {
+    await follow("Activity");
+    await see(CONFIG, region("Top clients").getByRole("row", { name: client.session }));
+    await inspectBothLayouts("activity");
+    await follow("Identities");
+    await see("app", region("Top clients"));
+    await follow("Paths and growth");
+    await see(client.session, region("Top paths").getByRole("row", { name: CONFIG }));
+    await inspectBothLayouts("paths");
+  });
+  await press("Growth");
+  await page.getByLabel("Below").fill("nowhere");
+  await press("Show");
+  await see("The request failed");
+});
+
+test("a lock shows its holder and waiters, and passes on when the holder's session is ended", async () => {
+  const [holder, waiter] = await Promise.all(servers.slice(0, 2).map((server) => openClient(server, "app")));
+  await holder.createEphemeral("/services/checkout/locks/lock-0000000000");
+  await waiter.createEphemeral("/services/checkout/locks/lock-0000000001");
+  const owner = ({ session }) => region("Holder and waiters").getByRole("row", { name: session });
+  await until(() => client.get("/services/checkout/locks/lock-0000000001").catch(() => false));
+  await open("/services/checkout/locks");
+  await see("holder", owner(holder));
+  await see("waiting", owner(waiter));
+  await inspectBothLayouts("lock");
+  await follow(holder.session);
+  await press("End session");
+  for (const text of [holder.address, "lock-0000000000"]) await see(text, dialog);
+  await inspect("end-session");
+  await press("End session", dialog);
+  await title("Sessions");
+  await page.goBack();
+  await see("Not found");
+  await open("/services/checkout/locks");
+  await see("holder", owner(waiter));
+});
+
+test("a missing node leads to who deleted it, its data and the command that restores it", async () => {
+  await client.create("/scratch/lost", "<b>first</b>");
+  await client.set("/scratch/lost", Buffer.of(0, 255));
+  await client.setAcl("/scratch/lost", [only("app")]);
+  await client.set("/scratch/lost", "timeout=5");
+  await client.delete("/scratch/lost");
+  await page.goto("/ui/tree/scratch/lost");
+  await follow("Find out who deleted it");
+  const newest = region("5 changes, newest first").getByRole("listitem").first();
+  for (const text of ["delete", client.session, client.address, /^timeout=5$/, /create .*\/scratch\/lost/])
+    await see(text, newest);
+  for (const text of ["<b>first</b>", "00 ff", "world:anyone:", "Searched back to"]) await see(text);
+  await inspectBothLayouts("changes");
+  await page.getByLabel("Path", { exact: true }).fill("/never");
+  await press("Show");
+  await see("No changes");
+});
+
+test("a long scan shows progress, and is cancelled on request and on leaving", async () => {
+  const cancelled = [];
+  const progress = { transactions: 1_500_000, bytes: 1 << 28, total_bytes: 1 << 30 };
+  await page.route("**/incident/changes?*", async (route) => {
+    const params = new URL(route.request().url()).searchParams;
+    if (params.has("cancel")) cancelled.push(params.get("scan"));
+    await sleep(50);
+    await route.fulfill({ json: { rows: [], notes: [], partial: true, scan: "7", progress } });
+  });
+  await follow("Changes");
+  await page.getByLabel("Path", { exact: true }).fill("/kafka");
+  for (const [index, stop] of [() => press("Cancel"), () => follow("Ensemble")].entries()) {
+    await press("Show");
+    await see("1,500,000 transactions");
+    if (!index) await inspect("scan");
+    await stop();
+    await until(() => cancelled.length > index);
+  }
+  assert.deepEqual(cancelled, ["7", "7"]);
+  await page.unroute("**/incident/changes?*");
 });
 
 test("an edit conflict loses neither text", async () => {
@@ -275,6 +361,66 @@ test("markup in names and data stays text, and such a node has a URL", async () 
   await assert.rejects(client.get(`/scratch/${name}`), /-101/);
 });
 
+test("an ACL edit warns of a lockout and survives a conflict", async () => {
+  await client.create("/scratch/guarded", "", [only("app")]);
+  await open("/scratch/guarded");
+  await press("Edit ACL");
+  await press("Add entry");
+  await page.keyboard.type("world:all\n");
+  await see("Entry 2: the only identity");
+  await dialog.getByLabel("Identity").last().fill("world:anyone");
+  await inspectBothLayouts("acl");
+  await dialog.getByLabel("admin").first().uncheck();
+  await client.setAcl("/scratch/guarded", [only("app"), only("guest")]);
+  await press("Review changes");
+  await see("Another client changed this ACL");
+  await press("Review changes");
+  await see("This ACL locks you out");
+  await press("Save");
+  await dialog.getByLabel("Lock me out").check();
+  await inspect("lockout");
+  await press("Save");
+  await see("world:anyone", region("ACL"));
+  await see("digest:app:x", region("ACL"));
+  assert.equal(await region("ACL").getByRole("button").count(), 0);
+});
+
+test("a subtree is exported, and deleted after its path is typed", async () => {
+  await open("/jobs");
+  const [download] = await Promise.all([page.waitForEvent("download"), press("Export")]);
+  assert.equal(JSON.parse(readFileSync(await download.path())).nodes.length, 251);
+  await see("Exported 251 nodes");
+  await inspect("export");
+  await press("Close");
+  const confirm = async (text) => {
+    await page.getByLabel("Type the path").fill(text);
+    await press("Delete 251 nodes");
+  };
+  await press("Delete subtree");
+  await confirm("/job");
+  await see("Type /jobs exactly");
+  await inspect("delete");
+  await client.create("/jobs/secret", "", [only("vault")]);
+  await confirm("/jobs");
+  await see("0 nodes deleted. /jobs remains with 251 descendants.");
+  await see("You lack READ permission on /jobs/secret");
+  await inspect("delete-stopped");
+  await press("Close");
+  await client.delete("/jobs/secret");
+  await press("Delete subtree");
+  await confirm("/jobs");
+  await see("Deleted 251 nodes");
+  await assert.rejects(client.get("/jobs"), /-101/);
+});
+
+test("a member links to its console", async () => {
+  const other = servers.find((server) => server !== home && server.command === OXKEEPER);
+  await follow("Ensemble");
+  await follow(`Server ${other.id}`, region("Members"));
+  await see(`Seen from server ${other.id}`);
+  await page.goto("/ui");
+});
+
 test("the page follows a failover, a lost quorum and the loss of its own server", async () => {
   await follow("Ensemble");
   const leader = await withMode("leader");
@@ -284,6 +430,11 @@ test("the page follows a failover, a lost quorum and the loss of its own server"
   await see("Leader", member(await withMode("leader")));
   await see("2 of 3 voters");
   await inspect("failover");
+  await follow("Events");
+  await see("This answer is partial");
+  await see("election", region("Newest first"));
+  await inspectBothLayouts("events");
+  await follow("Ensemble");
   await servers.find((server) => server !== leader && server !== home).kill();
   await see("sees no leader");
   await follow("Tree");

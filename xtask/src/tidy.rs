@@ -29,7 +29,7 @@ const EDGES: &[(&str, &[&str])] = &[
         "oxkeeper-server",
         &[
             "machine", "peer", "tls", "sasl", "config", "replica", "storage", "proto", "types", "tree", "zab",
-            "client", "launcher",
+            "client", "launcher", "export",
         ],
     ),
     // `tree` for the text of a quota.

@@ -1,12 +1,14 @@
 // Requests to the server, and polling.
 
 export const TOKEN = "oxkeeper.token";
-const TIMEOUT_MS = { read: 8000, write: 60_000 };
+const TIMEOUT_MS = { quick: 8000, slow: 60_000 };
+/** Reads that cover a whole subtree, or wait for other servers. */
+const SLOW_READS = /^(export|subtree|incident\/)/;
 
 export class Failure extends Error {
   /** @param {number} status 0 if there was no response. @param {string} reason */
   constructor(status, reason) {
-    super(reason.charAt(0).toUpperCase() + reason.slice(1) + ".");
+    super(reason.charAt(0).toUpperCase() + reason.slice(1).replace(/\.?$/, "."));
     this.status = status;
   }
 }
@@ -31,7 +33,7 @@ export async function send(method, name, params = {}, body) {
       method,
       body,
       headers: token ? { authorization: `Bearer ${token}` } : {},
-      signal: AbortSignal.timeout(method === "GET" ? TIMEOUT_MS.read : TIMEOUT_MS.write),
+      signal: AbortSignal.timeout(method === "GET" && !SLOW_READS.test(name) ? TIMEOUT_MS.quick : TIMEOUT_MS.slow),
     });
     if (response.ok) return await response.json();
     if (response.status === 401 && name !== "login") dispatchEvent(new Event("unauthorised"));

@@ -15,7 +15,7 @@ const textArea = () =>
   /** @type {HTMLTextAreaElement} */ (h("textarea", { rows: 12, spellcheck: "false", autofocus: true }));
 
 /** Asks before unsaved text is discarded, and returns the Cancel button. @param {HTMLDialogElement} element @param {() => boolean} isDirty */
-function protect(element, isDirty) {
+export function protect(element, isDirty) {
   const closed = new AbortController();
   const cancel = (/** @type {Event | void} */ event) => {
     event?.preventDefault();
@@ -116,7 +116,7 @@ export function createChild(parent) {
 /** @param {Znode} node */
 export function deleteNode(node) {
   const { element, show, fail } = dialog("Delete this node?");
-  const content = h("p", {}, code(printable(node.path)), " and its data will be removed. This cannot be undone.");
+  const content = h("p", {}, code(printable(node.path)), " and its data will be removed.");
   show(content, [button("Cancel", () => element.close()), h("button.danger", {}, "Delete")], async () => {
     const result = await send("DELETE", "node", precondition(node));
     if (result instanceof Failure) return fail(result.message);

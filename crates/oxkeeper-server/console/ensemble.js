@@ -84,8 +84,14 @@ function members(ensemble) {
   const rows = table("Members", members, [
     {
       title: "Server",
-      cell: ({ id }) => [
-        h("strong", {}, serverName(ensemble, id)),
+      cell: ({ id, console }) => [
+        h(
+          "strong",
+          {},
+          id !== me && /^https?:\/\//i.test(console ?? "")
+            ? h("a", { href: console ?? "", title: "Open its console" }, serverName(ensemble, id))
+            : serverName(ensemble, id),
+        ),
         id === me && members.length > 1 && [" ", badge("plain", "this server")],
       ],
     },

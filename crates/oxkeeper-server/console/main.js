@@ -1,8 +1,11 @@
 // The frame around all pages, and the choice of page.
 
+import { activityPage } from "./activity.js";
 import { Failure, TOKEN, get, query } from "./api.js";
+import { changesPage } from "./changes.js";
 import { byId, field, h, patch, submitting } from "./dom.js";
 import { ensemblePage } from "./ensemble.js";
+import { eventsPage } from "./events.js";
 import { health, monitor, startMonitor } from "./health.js";
 import { account, loadAccount, logIn, logOut } from "./login.js";
 import { currentRoute, followLink, navigate, nodeUrl } from "./router.js";
@@ -18,7 +21,10 @@ const PAGES = /** @type {const} */ ([
   { name: "", title: "Ensemble", symbol: "servers", show: ensemblePage },
   { name: "tree", title: "Tree", symbol: "tree", show: treePage },
   { name: "top", title: "Top nodes", symbol: "ranking", show: topPage },
+  { name: "activity", title: "Activity", symbol: "pulse", show: activityPage },
   { name: "sessions", title: "Sessions", symbol: "plug", show: sessionsPage },
+  { name: "changes", title: "Changes", symbol: "history", show: changesPage },
+  { name: "events", title: "Events", symbol: "clock", show: eventsPage },
   { name: "search", title: "Search", symbol: null, show: searchPage },
 ]);
 

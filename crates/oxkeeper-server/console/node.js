@@ -1,14 +1,16 @@
 // The cards that describe one znode.
 
+import { Failure } from "./api.js";
 import { asText, decode, hexDump, isJson, jsonTokens } from "./data.js";
 import { h } from "./dom.js";
-import { count, date, duration, printable, size } from "./format.js";
-import { nameOf } from "./router.js";
-import { badge, button, card, code, facts, gauge, muted, nodeLink, sessionLink, table } from "./widgets.js";
+import { count, date, duration, plural, printable, size } from "./format.js";
+import { CLIENT_COLUMNS, notesOf, serverName } from "./incident.js";
+import { nameOf, nodeUrl } from "./router.js";
+import { badge, button, card, code, download, facts, gauge, muted, nodeLink, sessionLink, table } from "./widgets.js";
 
 /** Laying out a megabyte of text on every change would freeze the page. */
 const SHOWN_BYTES_MAX = 64 << 10;
-const PERMISSIONS = ["read", "write", "create", "delete", "admin"];
+const OWNERS_MAX = 20;
 
 /** @param {Bytes} bytes @param {string} format @returns {Child} */
 function formatted(bytes, format) {
@@ -16,13 +18,6 @@ function formatted(bytes, format) {
   const text = new TextDecoder().decode(bytes);
   if (format === "Text") return printable(text.replaceAll("\r\n", "\n"));
   return jsonTokens(text).map(({ text, kind }) => (kind ? h(`span.${kind}`, {}, printable(text)) : text));
-}
-
-/** @param {string} name @param {Bytes} bytes */
-function download(name, bytes) {
-  const href = URL.createObjectURL(new Blob([bytes], { type: "application/octet-stream" }));
-  h("a", { href, download: name }).dispatchEvent(new MouseEvent("click"));
-  URL.revokeObjectURL(href);
 }
 
 /** @param {Znode} node @param {string} chosen The format, or "" for the best one. @param {(format: string) => void} choose */
@@ -72,16 +67,20 @@ export function statCard(node) {
   return card("Stat", null, entries);
 }
 
-/** @param {Znode} node */
-export function aclCard({ acl }) {
-  const rows = table("ACL entries", acl, [
-    { title: "Identity", cell: ({ scheme, id }) => h("code.path", {}, printable(`${scheme}:${id}`)) },
-    {
-      title: "Permissions",
-      cell: ({ perms }) => PERMISSIONS.map((name, bit) => (perms & (1 << bit)) !== 0 && [badge("plain", name), " "]),
-    },
+/** @param {Responses["incident/owner"] | Failure} report */
+export function ownersCard(report) {
+  const title = "Holder and waiters";
+  if (report instanceof Failure) return card(title, null, h("p.note", {}, printable(report.message)));
+  const rows = table(title, report.rows.slice(0, OWNERS_MAX), [
+    { title: "State", cell: ({ state }) => badge(state === "holder" ? "good" : "plain", state) },
+    { title: "Node", cell: ({ path }) => h("a.path", { href: nodeUrl(path) }, printable(nameOf(path))) },
+    ...Object.values(CLIENT_COLUMNS),
+    { title: "Connected to", cell: ({ server }) => serverName(server) },
+    { title: "Since", cell: ({ created_ms }) => date(created_ms) },
   ]);
-  return card("ACL", null, rows);
+  const hidden = report.rows.length - OWNERS_MAX;
+  const more = hidden > 0 && h("footer.muted", {}, `${plural(hidden, "more waiter")} not shown.`);
+  return card(title, null, notesOf(report), report.rows.length > 0 && rows, more);
 }
 
 /** @param {Znode} node */

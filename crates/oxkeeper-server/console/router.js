@@ -1,7 +1,13 @@
 // URLs and navigation without page loads.
 
+import { query } from "./api.js";
+
 /** @param {string} path */
 export const nodeUrl = (path) => `/ui/tree${path.split("/").map(encodeURIComponent).join("/")}`;
+
+/** @param {string} path @param {boolean} recursive */
+export const changesUrl = (path, recursive, since = "") =>
+  `/ui/changes${query({ path, recursive: recursive ? "true" : "", since })}`;
 
 /** @param {string} path */
 export const parentOf = (path) => path.slice(0, path.lastIndexOf("/")) || "/";
@@ -31,7 +37,8 @@ export function navigate(url = location.href) {
 /** @param {MouseEvent} event */
 export function followLink(event) {
   const link = event.target instanceof Element && event.target.closest("a");
-  if (!link || event.ctrlKey || event.metaKey || event.shiftKey || event.altKey) return;
+  if (!link || link.origin !== location.origin) return;
+  if (event.ctrlKey || event.metaKey || event.shiftKey || event.altKey) return;
   event.preventDefault();
   if (link.hash) document.getElementById(link.hash.slice(1))?.focus();
   else navigate(link.href);

@@ -1,13 +1,17 @@
 // The Sessions page: the list, and one session with its ephemerals and watches.
 
-import { Failure, get, poll } from "./api.js";
+import { Failure, get, poll, send } from "./api.js";
 import { field, h } from "./dom.js";
-import { UNKNOWN, count, date, duration, plural } from "./format.js";
+import { UNKNOWN, count, date, duration, plural, printable } from "./format.js";
+import { CLIENT_COLUMNS, codeOrUnknown, notesOf, serverName } from "./incident.js";
+import { account } from "./login.js";
+import { navigate } from "./router.js";
 import {
   badge,
   button,
   card,
   code,
+  dialog,
   empty,
   facts,
   failed,
@@ -15,24 +19,23 @@ import {
   icon,
   nodeLink,
   pager,
-  sessionLink,
   table,
+  toast,
 } from "./widgets.js";
 
 const INTERVAL_MS = 3000;
-const LIMITS =
-  "Watches are known for this server's clients. Other servers report addresses and traffic if they allow the cons command.";
+const PAGE = 100;
+const CONFIRMED_PATHS_MAX = 10;
 
 /** @param {Session} session */
-const serverOf = ({ server, watches }) =>
-  server === null ? UNKNOWN : watches !== null ? "This server" : `Server ${server}`;
+const timeoutOf = ({ timeout_ms }) => (timeout_ms === null ? UNKNOWN : duration(timeout_ms));
 
 /** @param {View} view */
 export const sessionsPage = (view) => (view.rest ? detailPage(view) : listPage(view));
 
 /** @param {View} view */
 function listPage({ render, signal }) {
-  const request = { q: "", sort: "", offset: 0 };
+  const request = { q: "", sort: "", offset: 0, limit: PAGE };
   const change = (/** @type {Partial<typeof request>} */ changes) => {
     Object.assign(request, { offset: 0 }, changes);
     refresh();
@@ -45,10 +48,10 @@ function listPage({ render, signal }) {
     cell: (/** @type {Session} */ session) => count(session[sort]),
   });
   const refresh = poll(signal, INTERVAL_MS, async () => {
-    const result = await get("sessions", request);
+    const result = await get("incident/sessions", request);
     if (result instanceof Failure) return render(heading("Sessions", null), failed(result));
-    const { rows, total, offset, pageSize } = result;
-    const label = "Filter by ID or address";
+    const { rows, total, offset } = result;
+    const label = "Filter by ID, address or identity";
     const oninput = () => change({ q: field("filter").value });
     const filter = h("input", {
       id: "filter",
@@ -59,10 +62,9 @@ function listPage({ render, signal }) {
       oninput,
     });
     const list = table("Sessions", rows, [
-      { title: "Session", cell: ({ id }) => sessionLink(id) },
-      { title: "Client address", cell: ({ address }) => code(address ?? UNKNOWN) },
-      { title: "Connected to", cell: serverOf },
-      { title: "Timeout", number: true, cell: ({ timeout }) => duration(timeout) },
+      ...Object.values(CLIENT_COLUMNS),
+      { title: "Connected to", cell: ({ server }) => serverName(server) },
+      { title: "Timeout", number: true, cell: timeoutOf },
       sortable("Ephemerals", "ephemerals"),
       sortable("Watches", "watches"),
       sortable("Packets in", "received"),
@@ -76,52 +78,97 @@ function listPage({ render, signal }) {
     const turn = (/** @type {number} */ to) => to >= 0 && to < total && (() => change({ offset: to }));
     const pages = pager(
       `${count(offset + 1)}–${count(offset + rows.length)} of ${count(total)}`,
-      turn(offset - pageSize),
-      turn(offset + pageSize),
+      turn(offset - PAGE),
+      turn(offset + PAGE),
     );
     render(
       heading("Sessions", plural(total, "session")),
+      notesOf(result),
       card("Clients", h("div.search", {}, icon("search"), filter), rows.length ? list : nothing, pages),
-      rows.some(({ watches }) => watches === null) && h("p.muted", {}, LIMITS),
     );
   });
 }
 
-/** @param {string} title @param {number | null} total @param {string[]} paths */
+/** @param {string} title @param {number | null} total @param {string[] | null} paths */
 function pathsCard(title, total, paths) {
-  const hidden = (total ?? 0) - paths.length;
+  const hidden = (total ?? 0) - (paths?.length ?? 0);
   return card(
     title,
     badge("plain", count(total)),
     h(
       "ul.lines",
       {},
-      paths.map((path) => h("li", {}, nodeLink(path))),
+      paths?.map((path) => h("li", {}, nodeLink(path))),
     ),
-    !total && h("p.note", {}, total === null ? "Only the console of the client's own server shows these." : "None."),
-    hidden > 0 && h("p.note", {}, `${plural(hidden, "path")} not shown: beyond the first 200, or hidden by an ACL.`),
+    !total && !paths?.length && h("p.note", {}, total === null ? "The client's server did not report these." : "None."),
+    hidden > 0 && h("p.note", {}, `${plural(hidden, "path")} not shown.`),
   );
+}
+
+/** @param {SessionDetail} session */
+function endSession({ session: id, address, identity, ephemerals, ephemeral_paths }) {
+  const { element, show, fail } = dialog("End this session?");
+  const paths = ephemeral_paths?.slice(0, CONFIRMED_PATHS_MAX) ?? [];
+  const hidden = (ephemerals ?? 0) - paths.length;
+  const loss = ephemerals
+    ? `These ephemeral nodes will be deleted, which releases their locks:`
+    : "It has no ephemeral nodes.";
+  const content = [
+    h(
+      "p",
+      {},
+      "Session ",
+      code(id),
+      " of ",
+      address ? code(printable(address)) : "an unknown host",
+      identity && [", ", code(printable(identity)), ","],
+      " will expire at once. Its client may open a new one.",
+    ),
+    h("p", {}, loss),
+    h(
+      "ul",
+      {},
+      paths.map((path) => h("li", {}, h("code.path", {}, printable(path)))),
+      hidden > 0 && h("li.muted", {}, `${count(hidden)} not shown`),
+    ),
+  ];
+  show(content, [button("Cancel", () => element.close()), h("button.danger", {}, "End session")], async () => {
+    const result = await send("POST", "incident/kill_session", { id });
+    if (result instanceof Failure) return fail(result.message);
+    element.close();
+    toast("Session ended");
+    navigate("/ui/sessions");
+  });
 }
 
 /** @param {View} view */
 function detailPage({ rest: id, render, signal }) {
   poll(signal, INTERVAL_MS, async () => {
-    const session = await get("session", { id });
-    const trail = h("ol", {}, h("li", {}, h("a", { href: "/ui/sessions" }, "Sessions")), h("li", {}, id));
-    const head = [h("nav.breadcrumbs", { "aria-label": "Path" }, trail), heading(`Session ${id}`, null)];
-    if (session instanceof Failure) return render(head, failed(session));
+    const report = await get("incident/session", { id });
+    const trail = h("ol", {}, h("li", {}, h("a", { href: "/ui/sessions" }, "Sessions")), h("li", {}, printable(id)));
+    const head = (/** @type {Child} */ action) => [
+      h("nav.breadcrumbs", { "aria-label": "Path" }, trail),
+      heading(`Session ${printable(id)}`, null, action),
+    ];
+    if (report instanceof Failure) return render(head(null), failed(report));
+    const session = { ...report, ...report.rows[0] };
     const connection = facts([
-      ["Client address", code(session.address ?? UNKNOWN)],
-      ["Connected to", serverOf(session)],
-      ["Connected since", date(session.established)],
-      ["Timeout", duration(session.timeout)],
-      ["Packets in", count(session.received)],
-      ["Packets out", count(session.sent)],
+      ["Address", codeOrUnknown(session.address)],
+      ["Identity", codeOrUnknown(session.identity)],
+      ["Connected to", serverName(session.server)],
+      ["Connected since", date(session.connected_ms)],
+      ["Timeout", timeoutOf(session)],
+      ["Packets in and out", `${count(session.received)} and ${count(session.sent)}`],
     ]);
     const lists = [
-      pathsCard("Ephemeral nodes", session.ephemerals, session.ephemeralPaths),
-      pathsCard("Watches", session.watches, session.watchedPaths),
+      pathsCard("Ephemeral nodes", session.ephemerals, session.ephemeral_paths),
+      pathsCard("Watches", session.watches, session.watched_paths),
     ];
-    render(head, card("Connection", null, connection), h("div.columns", {}, lists));
+    render(
+      head(account.writable && button("End session", () => endSession(session), "danger")),
+      notesOf(report),
+      card("Connection", null, connection),
+      h("div.columns", {}, lists),
+    );
   });
 }

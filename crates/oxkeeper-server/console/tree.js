@@ -1,20 +1,25 @@
 // The Tree page: a page of children next to the selected node, both kept up to date.
 
+import { aclCard } from "./acl.js";
 import { Failure, get, poll, query } from "./api.js";
 import { field, h, submitting } from "./dom.js";
 import { createChild, deleteNode, editNode } from "./editor.js";
 import { count, plural, printable, size } from "./format.js";
 import { account } from "./login.js";
-import { aclCard, dataCard, quotaCard, statCard } from "./node.js";
-import { childOf, nameOf, navigate, nodeUrl, parentOf } from "./router.js";
+import { dataCard, ownersCard, quotaCard, statCard } from "./node.js";
+import { changesUrl, childOf, nameOf, navigate, nodeUrl, parentOf } from "./router.js";
+import { deleteSubtree, exportSubtree } from "./subtree.js";
 import { badge, button, card, failed, heading, icon, muted, nodeIcon, pager } from "./widgets.js";
 
 const EVENTS_MAX = 20;
+const OWNERS_INTERVAL_MS = 3000;
+/** A listing costs the server a pass over all children, so a long one is refreshed less often. */
+const CHILDREN_PER_MS = 20;
 
-/** @typedef {Listing & {path: string, from: string}} Page */
+/** @typedef {Listing & {path: string, from: string, order: string}} Page */
 
-/** The first names of the pages up to the shown one. It outlives a view, so that choosing a sibling keeps the page. */
-let paging = { path: "", starts: [""] };
+/** Where the pages up to the shown one start. It outlives a view, so that choosing a sibling keeps the page. */
+let paging = { path: "", order: "name", starts: [""] };
 
 /** @param {View} view */
 export function treePage({ rest, render, signal }) {
@@ -26,24 +31,47 @@ export function treePage({ rest, render, signal }) {
   /** @type {{time: string, text: string}[]} */
   let events = [];
   let format = "";
+  /** @type {Responses["incident/owner"] | Failure | undefined} */
+  let owners;
+  let listingDue = 0;
 
-  const refresh = poll(signal, 1000, async () => {
+  const wake = poll(signal, 1000, async () => {
     const known = node instanceof Failure ? undefined : node;
     const result = await get("node", { path, known: known?.mzxid });
     if (signal.aborted) return;
     const fresh = result instanceof Failure ? result : { data: known?.data, ...result };
     // A leaf is shown among its siblings. The choice sticks, so that a draining queue does not flip the list.
     const isParent = page?.path === path || (!(fresh instanceof Failure) && fresh.children > 0);
-    const freshPage = await loadPage(isParent ? path : parentOf(path), !isParent && !node ? nameOf(path) : "");
+    let freshPage = page;
+    if (performance.now() >= listingDue || (isParent && page?.path !== path)) {
+      const asked = paging;
+      freshPage = await loadPage(isParent ? path : parentOf(path), !isParent && !node ? nameOf(path) : "");
+      if (asked === paging) listingDue = performance.now() + (freshPage?.total ?? 0) / CHILDREN_PER_MS;
+    }
     if (JSON.stringify([fresh, freshPage]) === JSON.stringify([node, page])) return;
     const found = [...nodeChanges(node, fresh), ...(isParent ? childChanges(page, freshPage) : [])];
     const time = new Date().toLocaleTimeString();
     events = [...found.map((text) => ({ time, text })), ...events].slice(0, EVENTS_MAX);
     const isFirst = !node;
     [node, page] = [fresh, freshPage];
+    if (!owners) refreshOwners();
     draw();
     const selected = isFirst && document.querySelector(".nodes [aria-current]");
     if (selected && selected !== document.activeElement) selected.scrollIntoView({ block: "nearest" });
+  });
+
+  const refresh = () => {
+    listingDue = 0;
+    wake();
+  };
+
+  const refreshOwners = poll(signal, OWNERS_INTERVAL_MS, async () => {
+    if (owners instanceof Failure && owners.status === 403) return;
+    const hasOwner = !(node instanceof Failure) && node?.kind === "ephemeral";
+    const hasOwnedChild = page?.path === path && page.rows.some(({ stat }) => stat?.kind === "ephemeral");
+    if (!hasOwner && !hasOwnedChild && !owners) return;
+    owners = hasOwner || hasOwnedChild ? await get("incident/owner", { path }) : undefined;
+    draw();
   });
 
   const choose = (/** @type {string} */ name) => {
@@ -56,10 +84,23 @@ export function treePage({ rest, render, signal }) {
     const title = printable(nameOf(path) || "Root");
     const [head, details] =
       node instanceof Failure
-        ? [heading(title, node.status !== 403 && "This page updates when the node becomes available."), failed(node)]
+        ? [
+            heading(title, node.status !== 403 && "This page updates when the node becomes available."),
+            failed(
+              node,
+              node.status === 404 && h("a.button", { href: changesUrl(path, true) }, "Find out who deleted it"),
+            ),
+          ]
         : [
             heading(title, subtitle(node), actions(node, refresh)),
-            [dataCard(node, format, choose), statCard(node), aclCard(node), quotaCard(node), eventsCard(events)],
+            [
+              owners && ownersCard(owners),
+              dataCard(node, format, choose),
+              statCard(node),
+              aclCard(node, refresh),
+              quotaCard(node),
+              eventsCard(events),
+            ],
           ];
     render(
       breadcrumbs(path),
@@ -71,17 +112,16 @@ export function treePage({ rest, render, signal }) {
 
 /** @param {string} path @param {string} wanted A child that the page should contain. @returns {Promise<Page | undefined>} */
 async function loadPage(path, wanted) {
-  if (paging.path !== path) paging = { path, starts: [""] };
-  const { starts } = paging;
+  if (paging.path !== path) paging = { path, order: "name", starts: [""] };
+  const { order, starts } = paging;
   const from = starts[starts.length - 1];
-  const listing = await get("children", { path, from });
+  const listing = await get("children", { path, order, from });
   if (listing instanceof Failure) return undefined;
-  if (listing.restarted) starts.length = 1;
   if (wanted && listing.total > listing.rows.length && !listing.rows.some(({ name }) => name === wanted)) {
     starts.splice(1, Infinity, wanted);
     return loadPage(path, "");
   }
-  return { ...listing, path, from: listing.restarted ? "" : from };
+  return { ...listing, path, from, order };
 }
 
 /** @param {Znode | Failure | undefined} old @param {Znode | Failure} now */
@@ -145,9 +185,17 @@ const subtitle = ({ kind, bytes, children, version }) => [
 
 /** @param {Znode} node @param {() => void} refresh */
 function actions(node, refresh) {
-  if (!account.writable) return muted("To edit, set admin.console.writable=true");
+  const reads = [
+    h("a.button", { href: changesUrl(node.path, node.children > 0) }, "Changes"),
+    button("Export", () => exportSubtree(node)),
+  ];
+  if (!account.writable) return [muted("To edit, set admin.console.writable=true"), reads];
   return [
-    node.may.delete && !node.children && button("Delete", () => deleteNode(node), "danger"),
+    reads,
+    node.may.delete &&
+      (node.children
+        ? button("Delete subtree", () => deleteSubtree(node), "danger")
+        : button("Delete", () => deleteNode(node), "danger")),
     node.may.create && node.kind !== "ephemeral" && button("New child", () => createChild(node)),
     node.may.write
       ? button("Edit data", () => editNode(node, refresh), "primary")
@@ -166,7 +214,7 @@ function moveFocus(event) {
 }
 
 /** @param {Page} page @param {string} selected @param {() => void} refresh */
-function listCard({ path, from, rows, total, sorted, next }, selected, refresh) {
+function listCard({ path, from, rows, total, order, next }, selected, refresh) {
   // The list is one tab stop; the arrow keys move within it.
   const tabStop = Math.max(
     0,
@@ -202,10 +250,15 @@ function listCard({ path, from, rows, total, sorted, next }, selected, refresh) 
   const search = submitting(() => navigate(`/ui/search${query({ q: field("filter").value, path })}`));
   const label = `Search in ${printable(path)}`;
   const earlier = paging.starts.slice(0, -1);
-  const turnTo = (/** @type {string[]} */ starts) => () => {
-    paging = { path, starts };
-    refresh();
-  };
+  const turnTo =
+    (/** @type {string[]} */ starts, by = order) =>
+    () => {
+      paging = { path, order: by, starts };
+      refresh();
+    };
+  const orders = Object.entries({ name: "By name", newest: "Newest first" }).map(([by, title]) =>
+    h("button", { "aria-pressed": String(by === order), onclick: turnTo([""], by) }, title),
+  );
   return card(
     `Children of ${printable(nameOf(path) || "the root")}`,
     badge("plain", count(total)),
@@ -215,9 +268,10 @@ function listCard({ path, from, rows, total, sorted, next }, selected, refresh) 
       icon("search"),
       h("input", { id: "filter", type: "search", required: true, placeholder: label, "aria-label": label }),
     ),
-    h("ul.nodes", { onkeydown: moveFocus, "data-key": childOf(path, from) }, up, items),
+    total > 1 && h("div.segments", { role: "group", "aria-label": "Order" }, orders),
+    h("ul.nodes", { onkeydown: moveFocus, "data-key": order + childOf(path, from) }, up, items),
     pager(
-      sorted ? "By name" : "Unsorted",
+      `${count(rows.length)} of ${count(total)}`,
       earlier.length > 0 && turnTo(earlier),
       next !== null && turnTo([...earlier, from, next]),
     ),

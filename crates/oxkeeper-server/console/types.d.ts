@@ -14,6 +14,13 @@ interface View {
   render(...content: Child[]): void;
 }
 
+interface Column<Row> {
+  title: Child;
+  cell: (row: Row) => Child;
+  number?: boolean;
+  sorted?: boolean;
+}
+
 interface Account {
   user: string | null;
   writable: boolean;
@@ -32,6 +39,8 @@ interface Member {
   received?: number | null;
   nodes?: number | null;
   diskBytes: number | null;
+  /** The URL of its console. */
+  console?: string | null;
   /** When it was sampled, in milliseconds on the queried server's monotonic clock. */
   at: number | null;
 }
@@ -68,6 +77,12 @@ interface Limit {
   hard: number;
 }
 
+interface AclEntry {
+  scheme: string;
+  id: string;
+  perms: number;
+}
+
 interface Znode extends Summary {
   path: string;
   czxid: string;
@@ -81,16 +96,14 @@ interface Znode extends Summary {
   ttl?: number;
   /** Base64. Missing if the request named the current mzxid. */
   data?: string | null;
-  acl: { scheme: string; id: string; perms: number }[];
+  acl: AclEntry[];
   quota: { path: string; count: Limit; bytes: Limit } | null;
-  may: { write: boolean; create: boolean; delete: boolean };
+  may: { write: boolean; create: boolean; delete: boolean; admin: boolean };
 }
 
 interface Listing {
   rows: { name: string; stat: Summary | null }[];
   total: number;
-  sorted: boolean;
-  restarted: boolean;
   next: string | null;
 }
 
@@ -106,16 +119,90 @@ interface Hit {
   excerpt: string | null;
 }
 
-interface Session {
-  id: string;
-  timeout: number;
-  ephemerals: number;
-  server: number | null;
+interface Deletion {
+  deleted: number;
+  remaining: number | null;
+  error: string | null;
+}
+
+/** A response of the incident API. */
+interface Findings<Row> {
+  rows: Row[];
+  notes: string[];
+  partial: boolean;
+}
+
+interface Client {
+  session: string | null;
   address: string | null;
-  established: number | null;
+  identity: string | null;
+}
+
+interface Load {
+  reads_per_second: number | null;
+  writes_per_second: number | null;
+  bytes_per_second: number | null;
+  server_ms_per_second: number | null;
+  estimated: boolean;
+}
+
+interface PathLoad extends Load {
+  path: string;
+  top_client: string | null;
+  nodes: number | null;
+  data_bytes: number | null;
+  nodes_growth: number | null;
+  bytes_growth: number | null;
+}
+
+interface Session extends Client {
+  session: string;
+  server: number | null;
+  connected_ms: number | null;
+  timeout_ms: number | null;
+  ephemerals: number | null;
+  watches: number | null;
   received: number | null;
   sent: number | null;
-  watches: number | null;
+}
+
+interface SessionDetail extends Session {
+  ephemeral_paths: string[] | null;
+  watched_paths: string[] | null;
+}
+
+interface Owner extends Client {
+  state: "holder" | "waiting";
+  path: string;
+  created_ms: number;
+  server: number | null;
+}
+
+interface ServerEvent {
+  time_ms: number;
+  server: number | null;
+  kind: string;
+  duration_ms: number | null;
+  text: string;
+}
+
+/** Data as `text` or `base64`, or an ACL. */
+interface Value {
+  text?: string;
+  base64?: string;
+  bytes?: number;
+  truncated?: boolean;
+  acl?: string[];
+}
+
+interface Change extends Client {
+  time_ms: number;
+  zxid: string;
+  operation: string;
+  path: string;
+  old: Value | null;
+  new: Value | null;
+  undo: string | null;
 }
 
 interface Responses {
@@ -125,6 +212,21 @@ interface Responses {
   children: Listing;
   search: Scan<Hit>;
   top: Scan<{ path: string; score: number }>;
-  sessions: { rows: Session[]; total: number; offset: number; pageSize: number };
-  session: Session & { ephemeralPaths: string[]; watchedPaths: string[] };
+  subtree: { nodes: number; ephemerals: number };
+  export: { file: string; nodes: number; ephemerals: number; masked: number };
+  "incident/top_clients": Findings<Client & Load & { servers: number[] | null; top_path: string | null }> & {
+    window_seconds: number;
+  };
+  "incident/top_paths": Findings<PathLoad> & { window_seconds: number; growth_seconds: number | null };
+  "incident/sessions": Findings<Session> & { total: number; offset: number };
+  "incident/session": Findings<SessionDetail>;
+  "incident/owner": Findings<Owner>;
+  "incident/events": Findings<ServerEvent>;
+  "incident/changes": Findings<Change> & {
+    /** Present until the scan has finished. */
+    scan?: string | number;
+    progress?: { transactions: number; bytes: number; total_bytes: number };
+    from_ms: number | null;
+    from_zxid: string | null;
+  };
 }

@@ -10,6 +10,9 @@ const ICONS = {
   tree: "M2 2h5v3H2zM9 6.5h5v3H9zM9 11.5h5v3H9zM4.5 5v8H9M4.5 8H9",
   ranking: "M2.5 3.5h11M2.5 8H10M2.5 12.5H6",
   plug: "M6 1.5v3M10 1.5v3M4 4.5h8V7a4 4 0 0 1-8 0zM8 11v3.5",
+  pulse: "M1.5 8h3L6.5 3l3 10 2-5h3",
+  history: "M2.5 2.5v3h3M2.7 5.5A5.8 5.8 0 1 1 2.2 8M8 5v3.2l2 1.3",
+  clock: `${RING}M8 4.5V8h3`,
   search: "M7 2.5a4.5 4.5 0 1 0 0 9 4.5 4.5 0 0 0 0-9M10.5 10.5 14 14",
   folder: "M1.5 3h4.5l1.5 2h7v8h-13z",
   file: "M3.5 1.5H9L12.5 5v9.5h-9zM9 1.5V5h3.5",
@@ -118,7 +121,7 @@ export const pager = (text, previous, next) =>
 /**
  * @template Row
  * @param {string} label @param {Row[]} rows
- * @param {{title: Child, cell: (row: Row) => Child, number?: boolean, sorted?: boolean}[]} columns
+ * @param {Column<Row>[]} columns
  */
 export function table(label, rows, columns) {
   const head = columns.map(({ title, number, sorted }) =>
@@ -169,4 +172,11 @@ export function toast(message) {
   const element = notice("good", message);
   byId("toast").replaceChildren(element);
   setTimeout(() => element.remove(), 4000);
+}
+
+/** @param {string} name @param {Bytes | string} content */
+export function download(name, content) {
+  const href = URL.createObjectURL(new Blob([content], { type: "application/octet-stream" }));
+  h("a", { href, download: name }).dispatchEvent(new MouseEvent("click"));
+  URL.revokeObjectURL(href);
 }

@@ -11,15 +11,20 @@ macro_rules! embed {
 }
 
 const FILES: &[(&str, &str)] = embed![
+    "acl.js",
+    "activity.js",
     "api.js",
+    "changes.js",
     "chart.js",
     "data.js",
     "diff.js",
     "dom.js",
     "editor.js",
     "ensemble.js",
+    "events.js",
     "format.js",
     "health.js",
+    "incident.js",
     "index.html",
     "login.js",
     "logo.svg",
@@ -29,6 +34,7 @@ const FILES: &[(&str, &str)] = embed![
     "search.js",
     "sessions.js",
     "style.css",
+    "subtree.js",
     "tree.js",
     "widgets.js",
 ];

@@ -2,9 +2,13 @@
 //!
 //! A request passes `guard` (Host and Origin), then `login` (authentication), then the znodes' ACLs.
 
+mod acl;
 mod assets;
+mod delete;
 mod ensemble;
+mod export;
 mod guard;
+mod listing;
 mod login;
 mod members;
 mod nodes;
@@ -12,6 +16,7 @@ mod scan;
 mod search;
 mod sessions;
 mod viewer;
+mod walk;
 mod write;
 
 use super::App;
@@ -90,7 +95,11 @@ async fn api(console: &Arc<Console>, name: &str, head: &Parts, body: Body) -> Re
         ("GET", "session") => return sessions::detail(console, viewer, query).await,
         ("PUT" | "POST" | "DELETE", "node") => return write::run(console, viewer, &head.method, query, body).await,
         ("GET", "node") => nodes::node,
-        ("GET", "children") => nodes::children,
+        ("PUT", "acl") => return acl::set(console, viewer, query, body).await,
+        ("DELETE", "subtree") => return delete::run(console, viewer, query).await,
+        ("GET", "subtree") => delete::preview,
+        ("GET", "export") => export::export,
+        ("GET", "children") => listing::children,
         ("GET", "search") => search::search,
         ("GET", "top") => search::top,
         _ => return Err(Failure::new(StatusCode::NOT_FOUND, "unknown console request; reload the page")),

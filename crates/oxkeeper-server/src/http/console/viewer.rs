@@ -7,7 +7,7 @@ use axum::http::StatusCode;
 use oxkeeper_machine::sync::{Arc, RwLockReadGuard};
 use oxkeeper_replica::{State, auth};
 use oxkeeper_tree::{Node, Tree};
-use oxkeeper_types::{Id, Perms};
+use oxkeeper_types::{Acl, Id, Perms};
 use std::net::IpAddr;
 
 #[derive(Clone)]
@@ -33,11 +33,20 @@ impl Viewer {
 
     pub fn readable<'a>(&self, tree: &'a Tree, path: &str) -> Result<Node<'a>> {
         let node = existing(tree, path)?;
+        self.require_read(node).map(|()| node)
+    }
+
+    pub fn require_read(&self, node: Node) -> Result<()> {
         if self.may(Perms::READ, node) {
-            Ok(node)
+            Ok(())
         } else {
-            Err(forbidden(format!("you lack READ permission on {path}")))
+            Err(forbidden(format!("you lack READ permission on {}", node.path())))
         }
+    }
+
+    /// What `getAcl` would return: digests are masked without ADMIN permission.
+    pub fn visible_acl(&self, node: Node) -> Vec<Acl> {
+        if self.may(Perms::ADMIN, node) { node.acl().to_vec() } else { auth::masked_acl(node.acl()) }
     }
 
     /// Whether a recursive listing of `top` would show this user the node.

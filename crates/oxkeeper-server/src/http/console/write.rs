@@ -11,13 +11,13 @@ use axum::body::Body;
 use axum::http::{Method, StatusCode};
 use oxkeeper_machine::sync::Arc;
 use oxkeeper_machine::sync::atomic::{AtomicU64, Ordering::Relaxed};
-use oxkeeper_proto::client::{ConnectRequest, ReplyHeader};
+use oxkeeper_proto::client::{ConnectRequest, MultiResult, ReplyHeader, read_multi_results};
 use oxkeeper_proto::jute::{Reader, Writer};
 use oxkeeper_replica::{Input, Submitted};
 use oxkeeper_types::{ConnId, ErrorCode, OpCode, SessionId, Xid, Zxid, path};
 use serde_json::json;
 use std::time::Duration;
-use tokio::sync::Semaphore;
+use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::{Instant, sleep};
 
 const CONCURRENT_MAX: usize = 8;
@@ -40,32 +40,42 @@ impl Default for Writes {
     }
 }
 
-pub(super) async fn run(console: &Console, viewer: Viewer, method: &Method, query: Query, body: Body) -> Result {
+/// Every write starts here, and holds the permit until it ends.
+pub(super) async fn admit(console: &Console) -> Result<SemaphorePermit<'_>> {
     if !console.options.writable {
         return Err(forbidden("the console is read-only; set admin.console.writable=true to allow changes"));
     }
+    console.writes.slots.acquire().await.map_err(Failure::internal)
+}
+
+pub(super) fn request_bytes_max(console: &Console) -> usize {
+    console.app.backend.reporter.port.options.frame_bytes_max
+}
+
+pub(super) async fn run(console: &Console, viewer: Viewer, method: &Method, query: Query, body: Body) -> Result {
+    let _slot = admit(console).await?;
     let op = match *method {
         Method::PUT => OpCode::SetData,
         Method::POST => OpCode::Create,
         _ => OpCode::Delete,
     };
-    let _slot = console.writes.slots.acquire().await;
-    let bytes_max = console.app.backend.reporter.port.options.frame_bytes_max;
-    let (data, user) = (console.read_body(body, bytes_max).await?, viewer.clone());
+    let (data, user) = (console.read_body(body, request_bytes_max(console)).await?, viewer.clone());
     let request = console.on_worker(move |_| encode(&user, op, &query, &data)).await?;
-    if REQUEST_HEADER_BYTES + request.len() > bytes_max {
-        let reason = format!("the request exceeds {bytes_max} bytes (jute.maxbuffer)");
-        return Err(Failure::new(StatusCode::PAYLOAD_TOO_LARGE, reason));
-    }
-    if viewer.server.history.backlog.is_full() {
-        return Err(unavailable("the server's disk is overloaded; nothing was changed"));
-    }
-    let session = Session::open(console, &viewer).await;
-    let session = session.ok_or_else(|| unavailable("the server cannot reach a quorum; nothing was changed"))?;
-    let code = session.call(op, request).await;
-    let code = code.ok_or_else(|| unavailable("the leader did not respond; check whether the change was applied"))?;
-    session.call(OpCode::CloseSession, Vec::new()).await;
-    outcome(code)
+    once(console, &viewer, op, request).await
+}
+
+/// Sends one request in a session of its own.
+pub(super) async fn once(console: &Console, viewer: &Viewer, op: OpCode, request: Vec<u8>) -> Result {
+    let mut session = Session::open(console, viewer).await?;
+    let code = session.submit(op, request).await;
+    session.close().await;
+    outcome(code?)
+}
+
+/// The version that the user saw. The wildcard -1 is refused.
+pub(super) fn version(query: &Query) -> Result<i32> {
+    let version = query.number("version")?.filter(|version| *version != -1);
+    version.ok_or_else(|| bad_request("the node's version is required"))
 }
 
 fn encode(viewer: &Viewer, op: OpCode, query: &Query, data: &[u8]) -> Result<Vec<u8>> {
@@ -81,8 +91,7 @@ fn encode(viewer: &Viewer, op: OpCode, query: &Query, data: &[u8]) -> Result<Vec
         writer.acl_list(existing(tree, path::parent(&path).unwrap_or("/"))?.acl());
         writer.int(PERSISTENT);
     } else {
-        let version = query.number("version")?.filter(|version| *version != -1);
-        writer.int(version.ok_or_else(|| bad_request("the node's version is required"))?);
+        writer.int(version(query)?);
         // A node that was deleted and created again can have the same version.
         if viewer.readable(tree, &path).is_ok_and(|node| node.stat().czxid.to_string() != query.text("czxid")) {
             outcome(ErrorCode::BadVersion)?;
@@ -91,7 +100,7 @@ fn encode(viewer: &Viewer, op: OpCode, query: &Query, data: &[u8]) -> Result<Vec
     Ok(request)
 }
 
-fn outcome(code: ErrorCode) -> Result {
+pub(super) fn outcome(code: ErrorCode) -> Result {
     let (status, reason) = match code {
         ErrorCode::Ok => return Ok(json!({})),
         ErrorCode::BadVersion => (StatusCode::CONFLICT, "the node has changed since you opened it"),
@@ -105,20 +114,30 @@ fn outcome(code: ErrorCode) -> Result {
     Err(Failure::new(status, reason))
 }
 
+fn check_backlog(viewer: &Viewer) -> Result<()> {
+    if viewer.server.history.backlog.is_full() {
+        return Err(unavailable("the server's disk is overloaded; the change was not made"));
+    }
+    Ok(())
+}
+
 /// A client connection without a socket. If it is dropped early, its session expires.
-struct Session<'a> {
+pub(super) struct Session<'a> {
     console: &'a Console,
     viewer: &'a Viewer,
     link: Arc<ConnectionHandle>,
     id: SessionId,
-    deadline: Instant,
+    xid: i32,
+    /// False after a request that got no response.
+    is_usable: bool,
 }
 
 impl<'a> Session<'a> {
-    async fn open(console: &'a Console, viewer: &'a Viewer) -> Option<Session<'a>> {
+    pub async fn open(console: &'a Console, viewer: &'a Viewer) -> Result<Session<'a>> {
+        check_backlog(viewer)?;
         let conn = ConnId(console.writes.next_connection.fetch_add(1, Relaxed));
         let link = Arc::new(ConnectionHandle::new(conn, 0, (viewer.address, 0).into(), Clock::wall()));
-        let mut session = Session { console, viewer, link, id: SessionId::NONE, deadline: Instant::now() + TIMEOUT };
+        let mut session = Session { console, viewer, link, id: SessionId::NONE, xid: 0, is_usable: true };
         let request = ConnectRequest {
             protocol_version: 0,
             last_zxid_seen: Zxid::ZERO,
@@ -128,25 +147,46 @@ impl<'a> Session<'a> {
             read_only: None,
         };
         session.send(CoreEvent::Opened(session.link.clone(), request));
-        while Instant::now() < session.deadline {
+        let deadline = Instant::now() + TIMEOUT;
+        while Instant::now() < deadline {
             sleep(POLL).await;
             match session.link.outbox.drain(&mut Vec::new()).notices[..] {
                 [] => {}
                 [Notice::Established { session: id, .. }] => {
                     session.id = id;
-                    return Some(session);
+                    return Ok(session);
                 }
                 _ => break,
             }
         }
-        None
+        Err(unavailable("the server cannot reach a quorum; the change was not made"))
     }
 
-    /// `None` if the core closed the connection or the deadline passed.
-    async fn call(&self, op: OpCode, body: Vec<u8>) -> Option<ErrorCode> {
+    /// For a multi, returns the code of the operation that failed.
+    pub async fn submit(&mut self, op: OpCode, request: Vec<u8>) -> Result<ErrorCode> {
+        let bytes_max = request_bytes_max(self.console);
+        if REQUEST_HEADER_BYTES + request.len() > bytes_max {
+            let reason = format!("the request exceeds {bytes_max} bytes (jute.maxbuffer)");
+            return Err(Failure::new(StatusCode::PAYLOAD_TOO_LARGE, reason));
+        }
+        check_backlog(self.viewer)?;
+        let code = self.call(op, request).await;
+        self.is_usable = code.is_some();
+        code.ok_or_else(|| unavailable("the leader did not respond; check whether the change was applied"))
+    }
+
+    pub async fn close(mut self) {
+        if self.is_usable {
+            self.call(OpCode::CloseSession, Vec::new()).await;
+        }
+    }
+
+    /// `None` if the core closed the connection or the time ran out.
+    async fn call(&mut self, op: OpCode, body: Vec<u8>) -> Option<ErrorCode> {
         self.viewer.server.history.backlog.grow(body.len());
         let (conn, auth) = (self.link.conn, self.viewer.ids.as_slice().into());
-        let xid = Xid(if op == OpCode::CloseSession { 2 } else { 1 });
+        self.xid += 1;
+        let (xid, deadline) = (Xid(self.xid), Instant::now() + TIMEOUT);
         self.send(CoreEvent::Input(Input::Submit(Submitted {
             conn,
             session: self.id,
@@ -156,12 +196,18 @@ impl<'a> Session<'a> {
             auth,
         })));
         let (mut frame, mut is_open) = (Vec::new(), true);
-        while frame.is_empty() && is_open && Instant::now() < self.deadline {
+        while frame.is_empty() && is_open && Instant::now() < deadline {
             sleep(POLL).await;
             is_open = self.link.outbox.drain(&mut frame).notices.is_empty();
         }
         let (_length, response) = frame.split_first_chunk::<4>()?;
-        ErrorCode::from_number(ReplyHeader::read(&mut Reader::unbounded(response)).ok()?.error)
+        let mut reader = Reader::unbounded(response);
+        let mut error = ReplyHeader::read(&mut reader).ok()?.error;
+        if op == OpCode::Multi && error == 0 {
+            let failure = |result| if let MultiResult::Error(code @ ..0) = result { Some(code) } else { None };
+            error = read_multi_results(&mut reader).ok()?.into_iter().find_map(failure).unwrap_or(0);
+        }
+        ErrorCode::from_number(error)
     }
 
     fn send(&self, event: CoreEvent) {

@@ -1,0 +1,124 @@
+// The Activity page: the busiest clients, and the busiest or fastest-growing subtrees of the whole ensemble.
+
+import { Failure, get, poll, query } from "./api.js";
+import { field, h, submitting } from "./dom.js";
+import { UNKNOWN, count, duration, printable, rate, size } from "./format.js";
+import { CLIENT_COLUMNS, codeOrUnknown, notesOf, textField } from "./incident.js";
+import { navigate } from "./router.js";
+import { button, card, empty, failed, heading, muted, nodeLink, sessionLink, table, tabs } from "./widgets.js";
+
+const INTERVAL_MS = 3000;
+const ROWS = 25;
+
+/** @typedef {(title: string, sort: string) => {title: Child, sorted: boolean}} Sortable */
+
+/** @param {Load} row @param {number | null} value @param {(value: number) => string} format */
+const measured = ({ estimated }, value, format) =>
+  value === null ? UNKNOWN : `${estimated && value ? "~" : ""}${format(value)}`;
+
+/** @param {number | null} value @param {(value: number) => string} format */
+const signed = (value, format) =>
+  value ? `${value > 0 ? "+" : "−"}${format(Math.abs(value))}` : value === 0 ? "0" : UNKNOWN;
+
+/** @param {Sortable} sortable @returns {Column<Load>[]} */
+const loadColumns = (sortable) => [
+  { ...sortable("Reads/s", "requests"), number: true, cell: (row) => measured(row, row.reads_per_second, rate) },
+  { title: "Writes/s", number: true, cell: (row) => measured(row, row.writes_per_second, rate) },
+  {
+    ...sortable("Traffic/s", "bytes"),
+    number: true,
+    cell: (row) => measured(row, row.bytes_per_second, (bytes) => size(Math.round(bytes))),
+  },
+  {
+    ...sortable("Server time/s", "time"),
+    number: true,
+    cell: (row) => measured(row, row.server_ms_per_second, duration),
+  },
+];
+
+/** @param {Responses["incident/top_clients"]} report @param {string} by @param {Sortable} sortable */
+function clientsCard({ rows, window_seconds }, by, sortable) {
+  const names = Object.entries(CLIENT_COLUMNS).filter(([name]) => by === "session" || by === name);
+  const list = table("Top clients", rows, [
+    ...names.map(([, column]) => column),
+    { title: "Servers", cell: ({ servers }) => servers?.join(", ") || UNKNOWN },
+    ...loadColumns(sortable),
+    { title: "Busiest path", cell: ({ top_path }) => (top_path ? nodeLink(top_path) : UNKNOWN) },
+  ]);
+  return card(
+    "Top clients",
+    muted(`Over the last ${duration(1000 * window_seconds)}`),
+    rows.length ? list : empty("pulse", "No activity", "Clients appear here when they send requests."),
+  );
+}
+
+/** @param {string | null} client */
+const clientLink = (client) => (client && /^0x[\da-f]+$/.test(client) ? sessionLink(client) : codeOrUnknown(client));
+
+/** @param {Responses["incident/top_paths"]} report @param {Sortable} sortable */
+function pathsCard({ rows, window_seconds, growth_seconds }, sortable) {
+  const list = table("Top paths", rows, [
+    { title: "Subtree", cell: ({ path }) => nodeLink(path) },
+    ...loadColumns(sortable),
+    { title: "Busiest client", cell: ({ top_client }) => clientLink(top_client) },
+    { title: "Nodes", number: true, cell: ({ nodes }) => count(nodes) },
+    { title: "Data", number: true, cell: ({ data_bytes }) => size(data_bytes) },
+    {
+      ...sortable("Growth", "growth"),
+      number: true,
+      cell: ({ nodes_growth, bytes_growth }) =>
+        nodes_growth === null ? UNKNOWN : `${signed(nodes_growth, count)} nodes, ${signed(bytes_growth, size)}`,
+    },
+  ]);
+  const growth = growth_seconds ? `, growth over ${duration(1000 * growth_seconds)}` : "";
+  return card(
+    "Top paths",
+    muted(`Rates over the last ${duration(1000 * window_seconds)}${growth}. Rows include descendants.`),
+    rows.length ? list : empty("pulse", "No activity", "Subtrees appear here when clients use them."),
+  );
+}
+
+/** @param {View} view */
+export function activityPage({ rest, params, render, signal }) {
+  const isPaths = rest === "paths";
+  const [by, sort] = [params.get("by") ?? "session", params.get("sort") ?? "requests"];
+  const [path, depth] = [params.get("path") ?? "/", params.get("depth") ?? "3"];
+  const change = (/** @type {Params} */ changes) =>
+    navigate(location.pathname + query({ ...Object.fromEntries(params), ...changes }));
+  /** @type {Sortable} */
+  const sortable = (title, key) => ({ title: button(title, () => change({ sort: key })), sorted: sort === key });
+  const head = () => [
+    heading("Activity", isPaths ? `Subtrees of ${printable(path)} on all servers` : "Clients of all servers"),
+    tabs("Ranking", [
+      ["Sessions", "/ui/activity", !isPaths && by === "session"],
+      ["Addresses", "/ui/activity?by=address", !isPaths && by === "address"],
+      ["Identities", "/ui/activity?by=identity", !isPaths && by === "identity"],
+      ["Paths and growth", "/ui/activity/paths", isPaths],
+    ]),
+    isPaths &&
+      h(
+        "form.filters",
+        {
+          "data-key": location.search,
+          onsubmit: submitting(() => change({ path: field("path").value, depth: field("depth").value })),
+        },
+        textField("Below", "path", path),
+        h("label.short", {}, "Depth", h("input", { id: "depth", type: "number", min: 1, value: depth })),
+        h("button", {}, "Show"),
+      ),
+  ];
+  /** @template {Findings<Load>} T @param {T | Failure} report @param {(report: T) => Child} view */
+  function show(report, view) {
+    if (report instanceof Failure) return render(head(), failed(report));
+    const legend = report.rows.some(({ estimated }) => estimated) && h("p.muted", {}, "~ marks an estimate.");
+    render(head(), notesOf(report), view(report), legend);
+  }
+  poll(signal, INTERVAL_MS, async () => {
+    if (isPaths)
+      show(await get("incident/top_paths", { path, depth, sort, limit: ROWS }), (report) =>
+        pathsCard(report, sortable),
+      );
+    else
+      show(await get("incident/top_clients", { by, sort, limit: ROWS }), (report) => clientsCard(report, by, sortable));
+  });
+}
