@@ -20,9 +20,13 @@ const measured = ({ estimated }, value, format) =>
 const signed = (value, format) =>
   value ? `${value > 0 ? "+" : "−"}${format(Math.abs(value))}` : value === 0 ? "0" : UNKNOWN;
 
+/** @param {Load} row */
+const requestsOf = ({ reads_per_second: reads, writes_per_second: writes }) =>
+  reads === null ? null : reads + (writes ?? 0);
+
 /** @param {Sortable} sortable @returns {Column<Load>[]} */
 const loadColumns = (sortable) => [
-  { ...sortable("Reads/s", "requests"), number: true, cell: (row) => measured(row, row.reads_per_second, rate) },
+  { ...sortable("Requests/s", "requests"), number: true, cell: (row) => measured(row, requestsOf(row), rate) },
   { title: "Writes/s", number: true, cell: (row) => measured(row, row.writes_per_second, rate) },
   {
     ...sortable("Traffic/s", "bytes"),

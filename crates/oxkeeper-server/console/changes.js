@@ -94,7 +94,7 @@ export async function changesPage({ params, render, signal }) {
       h(
         "form.filters",
         { "data-key": location.search, onsubmit },
-        textField("Path", "path", path, "/app/config"),
+        textField("Path", "path", path, "For example, /app/config"),
         sinceField(since),
         h("label.check", {}, h("input", { id: "recursive", type: "checkbox", checked: recursive }), "With descendants"),
         h("button", {}, "Show"),

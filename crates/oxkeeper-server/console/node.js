@@ -4,7 +4,8 @@ import { Failure } from "./api.js";
 import { asText, decode, hexDump, isJson, jsonTokens } from "./data.js";
 import { h } from "./dom.js";
 import { count, date, duration, plural, printable, size } from "./format.js";
-import { CLIENT_COLUMNS, notesOf, serverName } from "./incident.js";
+import { monitor } from "./health.js";
+import { CLIENT_COLUMNS, notesOf } from "./incident.js";
 import { nameOf, nodeUrl } from "./router.js";
 import { badge, button, card, code, download, facts, gauge, muted, nodeLink, sessionLink, table } from "./widgets.js";
 
@@ -67,6 +68,10 @@ export function statCard(node) {
   return card("Stat", null, entries);
 }
 
+/** By the server's clock, in whole seconds. @param {number} ms */
+const age = (ms) =>
+  duration(1000 * Math.max(1, Math.round(((monitor.samples.at(-1)?.time ?? Date.now()) - ms) / 1000)));
+
 /** @param {Responses["incident/owner"] | Failure} report */
 export function ownersCard(report) {
   const title = "Holder and waiters";
@@ -75,8 +80,7 @@ export function ownersCard(report) {
     { title: "State", cell: ({ state }) => badge(state === "holder" ? "good" : "plain", state) },
     { title: "Node", cell: ({ path }) => h("a.path", { href: nodeUrl(path) }, printable(nameOf(path))) },
     ...Object.values(CLIENT_COLUMNS),
-    { title: "Connected to", cell: ({ server }) => serverName(server) },
-    { title: "Since", cell: ({ created_ms }) => date(created_ms) },
+    { title: "Age", number: true, cell: ({ created_ms }) => h("span", { title: date(created_ms) }, age(created_ms)) },
   ]);
   const hidden = report.rows.length - OWNERS_MAX;
   const more = hidden > 0 && h("footer.muted", {}, `${plural(hidden, "more waiter")} not shown.`);

@@ -105,7 +105,7 @@ export async function deleteSubtree(node) {
         ? `At least ${plural(deleted, "node")} deleted. The server cannot count what remains of ${path}.`
         : `${plural(deleted, "node")} deleted. ${path} remains with ${plural(remaining - 1, "descendant")}.`;
     if (!element.isConnected) document.body.append(element);
-    say(notice("warn", "The deletion stopped part-way", h("p", {}, rest)));
+    say(notice("warn", "The deletion did not finish", h("p", {}, rest)));
     if (error) fail(error);
   }
 
