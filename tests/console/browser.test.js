@@ -226,9 +226,12 @@ test("activity names the busiest client and subtree", async () => {
     await follow("Identities");
     await see("app", region("Top clients"));
     await follow("Paths and growth");
-    await see(client.session, region("Top paths").getByRole("row", { name: CONFIG }));
+    await see("127.0.0.1", region("Top paths").getByRole("row", { name: CONFIG }));
     await inspectBothLayouts("paths");
   });
+  await follow("127.0.0.1", region("Top paths"));
+  await see(client.session, region("Clients"));
+  await page.goBack();
   await press("Growth");
   await page.getByLabel("Below").fill("nowhere");
   await press("Show");
@@ -266,10 +269,14 @@ test("a missing node leads to who deleted it, its data and the command that rest
   await page.goto("/ui/tree/scratch/lost");
   await follow("Find out who deleted it");
   const newest = region("5 changes, newest first").getByRole("listitem").first();
-  for (const text of ["delete", client.session, client.address, /^timeout=5$/, /create .*\/scratch\/lost/])
+  for (const text of ["delete", client.session, client.address, /^timeout=5$/, /recover .*\/scratch\/lost/])
     await see(text, newest);
   for (const text of ["<b>first</b>", "00 ff", "world:anyone:", "Searched back to"]) await see(text);
   await inspectBothLayouts("changes");
+  for (const change of [client.create, client.delete]) for (const name of "ab") await change(`/scratch/${name}`);
+  await page.getByLabel("Path", { exact: true }).fill("/scratch");
+  await press("Show");
+  await see("recover -R /scratch 0x");
   await page.getByLabel("Path", { exact: true }).fill("/never");
   await press("Show");
   await see("No changes");

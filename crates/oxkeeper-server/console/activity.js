@@ -2,10 +2,10 @@
 
 import { Failure, get, poll, query } from "./api.js";
 import { field, h, submitting } from "./dom.js";
-import { UNKNOWN, count, duration, printable, rate, size } from "./format.js";
-import { CLIENT_COLUMNS, codeOrUnknown, notesOf, textField } from "./incident.js";
+import { UNKNOWN, count, duration, plural, printable, rate, size } from "./format.js";
+import { CLIENT_COLUMNS, notesOf, sessionsLink, textField } from "./incident.js";
 import { navigate } from "./router.js";
-import { button, card, empty, failed, heading, muted, nodeLink, sessionLink, table, tabs } from "./widgets.js";
+import { button, card, empty, failed, heading, muted, nodeLink, table, tabs } from "./widgets.js";
 
 const INTERVAL_MS = 3000;
 const ROWS = 25;
@@ -17,8 +17,7 @@ const measured = ({ estimated }, value, format) =>
   value === null ? UNKNOWN : `${estimated && value ? "~" : ""}${format(value)}`;
 
 /** @param {number | null} value @param {(value: number) => string} format */
-const signed = (value, format) =>
-  value ? `${value > 0 ? "+" : "−"}${format(Math.abs(value))}` : value === 0 ? "0" : UNKNOWN;
+const signed = (value, format) => (value === null ? UNKNOWN : `${value < 0 ? "−" : "+"}${format(Math.abs(value))}`);
 
 /** @param {Load} row */
 const requestsOf = ({ reads_per_second: reads, writes_per_second: writes }) =>
@@ -42,9 +41,13 @@ const loadColumns = (sortable) => [
 
 /** @param {Responses["incident/top_clients"]} report @param {string} by @param {Sortable} sortable */
 function clientsCard({ rows, window_seconds }, by, sortable) {
-  const names = Object.entries(CLIENT_COLUMNS).filter(([name]) => by === "session" || by === name);
+  const group = by === "address" ? "address" : "identity";
+  const names =
+    by === "session"
+      ? Object.values(CLIENT_COLUMNS)
+      : [{ ...CLIENT_COLUMNS[group], cell: (/** @type {Client} */ row) => sessionsLink(row[group]) }];
   const list = table("Top clients", rows, [
-    ...names.map(([, column]) => column),
+    ...names,
     { title: "Servers", cell: ({ servers }) => servers?.join(", ") || UNKNOWN },
     ...loadColumns(sortable),
     { title: "Busiest path", cell: ({ top_path }) => (top_path ? nodeLink(top_path) : UNKNOWN) },
@@ -56,22 +59,21 @@ function clientsCard({ rows, window_seconds }, by, sortable) {
   );
 }
 
-/** @param {string | null} client */
-const clientLink = (client) => (client && /^0x[\da-f]+$/.test(client) ? sessionLink(client) : codeOrUnknown(client));
-
 /** @param {Responses["incident/top_paths"]} report @param {Sortable} sortable */
 function pathsCard({ rows, window_seconds, growth_seconds }, sortable) {
   const list = table("Top paths", rows, [
     { title: "Subtree", cell: ({ path }) => nodeLink(path) },
     ...loadColumns(sortable),
-    { title: "Busiest client", cell: ({ top_client }) => clientLink(top_client) },
+    { title: "Busiest host", cell: ({ top_client }) => sessionsLink(top_client) },
     { title: "Nodes", number: true, cell: ({ nodes }) => count(nodes) },
     { title: "Data", number: true, cell: ({ data_bytes }) => size(data_bytes) },
     {
       ...sortable("Growth", "growth"),
       number: true,
       cell: ({ nodes_growth, bytes_growth }) =>
-        nodes_growth === null ? UNKNOWN : `${signed(nodes_growth, count)} nodes, ${signed(bytes_growth, size)}`,
+        nodes_growth === null
+          ? UNKNOWN
+          : `${signed(nodes_growth, (nodes) => plural(nodes, "node"))}, ${signed(bytes_growth, size)}`,
     },
   ]);
   const growth = growth_seconds ? `, growth over ${duration(1000 * growth_seconds)}` : "";
@@ -103,7 +105,7 @@ export function activityPage({ rest, params, render, signal }) {
       h(
         "form.filters",
         {
-          "data-key": location.search,
+          "data-key": depth + path,
           onsubmit: submitting(() => change({ path: field("path").value, depth: field("depth").value })),
         },
         textField("Below", "path", path),

@@ -1,5 +1,7 @@
 // Requests to the server, and polling.
 
+import { sentence } from "./format.js";
+
 export const TOKEN = "oxkeeper.token";
 const TIMEOUT_MS = { quick: 8000, slow: 60_000 };
 /** Reads that cover a whole subtree, or wait for other servers. */
@@ -8,7 +10,7 @@ const SLOW_READS = /^(export|subtree|incident\/)/;
 export class Failure extends Error {
   /** @param {number} status 0 if there was no response. @param {string} reason */
   constructor(status, reason) {
-    super(reason.charAt(0).toUpperCase() + reason.slice(1).replace(/\.?$/, "."));
+    super(sentence(reason));
     this.status = status;
   }
 }

@@ -23,8 +23,8 @@ function valueView(label, value) {
   );
 }
 
-/** Without HTTPS there is no clipboard API, so the command is only selected. @param {string} command */
-function undoView(command) {
+/** Without HTTPS there is no clipboard API, so the command is only selected. @param {string} caption @param {string} command */
+function undoView(caption, command) {
   const copy = async (/** @type {{currentTarget: Element}} */ { currentTarget }) => {
     getSelection()?.selectAllChildren(currentTarget.previousElementSibling ?? currentTarget);
     await navigator.clipboard?.writeText(command).then(
@@ -35,7 +35,7 @@ function undoView(command) {
   return h(
     "figure",
     {},
-    h("figcaption.muted", {}, "To undo it, run this in the shell"),
+    h("figcaption.muted", {}, `To ${caption}, run this in the shell`),
     h("div.command", {}, h("pre.value", { tabindex: 0 }, printable(command)), h("button", { onclick: copy }, "Copy")),
   );
 }
@@ -53,17 +53,22 @@ function changeView(change) {
       ["zxid", code(zxid)],
     ]),
     (old || change.new) && h("div.columns", {}, valueView("Before", old), valueView("After", change.new)),
-    undo && undoView(undo),
+    undo && undoView("undo it", undo),
   );
 }
 
 /** @param {Responses["incident/changes"]} report */
-function resultCard({ rows, from_ms, from_zxid }) {
+function resultCard({ rows, from_ms, from_zxid, undo_siblings }) {
   return card(
     `${plural(rows.length, "change")}, newest first`,
     from_zxid && muted(`Searched back to ${date(from_ms)}, zxid ${from_zxid}`),
     rows.length
-      ? h("ul.changes", {}, rows.toReversed().map(changeView))
+      ? h(
+          "ul.changes",
+          {},
+          undo_siblings && h("li", {}, undoView("restore everything that the last deletion removed", undo_siblings)),
+          rows.toReversed().map(changeView),
+        )
       : empty("history", "No changes", "The logs hold no change to this path in this period."),
   );
 }

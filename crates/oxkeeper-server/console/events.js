@@ -2,13 +2,19 @@
 
 import { Failure, get, poll, query } from "./api.js";
 import { field, h, submitting } from "./dom.js";
-import { UNKNOWN, date, duration, plural, printable } from "./format.js";
+import { UNKNOWN, date, duration, plural, printable, sentence } from "./format.js";
 import { notesOf, serverName, sinceField } from "./incident.js";
 import { navigate } from "./router.js";
-import { badge, card, empty, failed, heading, muted, table } from "./widgets.js";
+import { badge, card, empty, failed, heading, muted, sessionLink, table } from "./widgets.js";
 
 const INTERVAL_MS = 5000;
 const ROWS = 500;
+
+/** Links each session that the text names. @param {string} text */
+const linked = (text) =>
+  printable(sentence(text))
+    .split(/(?<=session )(0x[\da-f]+)/i)
+    .map((part, index) => (index % 2 ? sessionLink(part) : part));
 
 /** @param {Responses["incident/events"]} report */
 function eventsCard({ rows }) {
@@ -21,7 +27,7 @@ function eventsCard({ rows }) {
       number: true,
       cell: ({ duration_ms }) => (duration_ms === null ? UNKNOWN : duration(duration_ms)),
     },
-    { title: "Description", cell: ({ text }) => h("span.path.prose", {}, printable(text)) },
+    { title: "Description", cell: ({ text }) => h("span.path.prose", {}, linked(text)) },
   ]);
   return card(
     "Newest first",

@@ -34,6 +34,9 @@ export function duration(ms) {
 /** The server's own nodes have the time 0. @param {number | null} ms */
 export const date = (ms) => (ms ? DATE.format(ms) : UNKNOWN);
 
+/** The server writes its messages in lower case and without a full stop. @param {string} text */
+export const sentence = (text) => text.charAt(0).toUpperCase() + text.slice(1).replace(/\.?$/, ".");
+
 /** Spells out control characters and the invisible ones that could disguise a name. @param {string} text */
 export const printable = (text) =>
   text.replace(/[^\P{Cc}\n\t]|[\p{Bidi_Control}\u200b\ufeff]/gu, (character) =>

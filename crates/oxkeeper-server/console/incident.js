@@ -1,18 +1,23 @@
 // What the pages on the incident API share: its notes, and the cells that name a client.
 
+import { query } from "./api.js";
 import { h } from "./dom.js";
-import { UNKNOWN, printable } from "./format.js";
+import { UNKNOWN, printable, sentence } from "./format.js";
 import { code, notice, sessionLink } from "./widgets.js";
 
 /** A report's notes, under a warning if it is partial. @param {Findings<unknown>} report */
 export function notesOf({ notes, partial }) {
-  const lines = notes.map((note) => h("p", {}, printable(note)));
+  const lines = notes.map((note) => h("p", {}, printable(sentence(note))));
   if (partial) return h("div.partial", { role: "status" }, notice("warn", "This answer is partial", lines));
   return notes.length > 0 && h("div.muted", {}, lines);
 }
 
 /** @param {string | null} text */
 export const codeOrUnknown = (text) => (text ? code(printable(text)) : UNKNOWN);
+
+/** Leads to the sessions with this address or identity. @param {string | null} filter */
+export const sessionsLink = (filter) =>
+  filter ? h("a", { href: `/ui/sessions${query({ filter })}` }, code(printable(filter))) : UNKNOWN;
 
 /** @param {number | null} id */
 export const serverName = (id) => (id === null ? UNKNOWN : `Server ${id}`);

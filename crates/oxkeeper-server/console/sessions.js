@@ -34,8 +34,8 @@ const timeoutOf = ({ timeout_ms }) => (timeout_ms === null ? UNKNOWN : duration(
 export const sessionsPage = (view) => (view.rest ? detailPage(view) : listPage(view));
 
 /** @param {View} view */
-function listPage({ render, signal }) {
-  const request = { q: "", sort: "", offset: 0, limit: PAGE };
+function listPage({ params, render, signal }) {
+  const request = { q: params.get("filter") ?? "", sort: "", offset: 0, limit: PAGE };
   const change = (/** @type {Partial<typeof request>} */ changes) => {
     Object.assign(request, { offset: 0 }, changes);
     refresh();
@@ -59,6 +59,7 @@ function listPage({ render, signal }) {
       placeholder: label,
       "aria-label": label,
       value: request.q,
+      "data-key": location.search,
       oninput,
     });
     const list = table("Sessions", rows, [

@@ -2,7 +2,7 @@
 
 import { Failure, get, send } from "./api.js";
 import { field, h, patch } from "./dom.js";
-import { count, plural, printable } from "./format.js";
+import { count, plural, printable, sentence } from "./format.js";
 import { nameOf, navigate, nodeUrl, parentOf } from "./router.js";
 import { button, code, dialog, download, gauge, notice, toast } from "./widgets.js";
 
@@ -51,8 +51,7 @@ async function deleteAll({ path, czxid }, signal, report) {
     }
     const { remaining, error } = result;
     deleted += result.deleted;
-    if (error || !remaining || signal.aborted)
-      return { deleted, remaining, error: error && new Failure(0, error).message };
+    if (error || !remaining || signal.aborted) return { deleted, remaining, error: error && sentence(error) };
     stalls = remaining < fewest ? 0 : stalls + 1;
     fewest = Math.min(fewest, remaining);
     if (stalls === STALLS_MAX)

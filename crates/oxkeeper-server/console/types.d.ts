@@ -228,5 +228,6 @@ interface Responses {
     progress?: { transactions: number; bytes: number; total_bytes: number };
     from_ms: number | null;
     from_zxid: string | null;
+    undo_siblings: string | null;
   };
 }

@@ -66,11 +66,6 @@ impl Viewer {
         }
         true
     }
-
-    pub fn require_administrator(&self) -> Result<()> {
-        let is_administrator = self.may(Perms::ADMIN, existing(&self.state()?.tree, "/")?);
-        if is_administrator { Ok(()) } else { Err(forbidden("sessions are shown to users with ADMIN permission on /")) }
-    }
 }
 
 pub(super) fn existing<'a>(tree: &'a Tree, path: &str) -> Result<Node<'a>> {
