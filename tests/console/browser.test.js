@@ -1,7 +1,8 @@
 // Drives the console of a three-server ensemble in Chromium. The tests share one page and run in order.
 //
 // Screenshots go to target/console. UPDATE_DOCS=1 also replaces those in docs/pictures. CONSOLE_FROM_DISK=1 serves the
-// scripts and styles from the source tree, so that changing them needs no build.
+// scripts and styles from the source tree, so that changing them needs no build. TEST_FULL=yes adds a ZooKeeper member
+// and the slower tests.
 
 import axe from "axe-core";
 import assert from "node:assert/strict";
@@ -18,6 +19,7 @@ import { OXKEEPER, PATIENCE_MS, ROOT, ZOOKEEPER, certificate, mode, start, stopA
 const { UPDATE_DOCS, CONSOLE_FROM_DISK, TEST_FULL } = process.env;
 const DESKTOP = { width: 1360, height: 808 };
 const hasJava = TEST_FULL === "yes" || UPDATE_DOCS;
+const fullTest = TEST_FULL === "yes" ? test : () => {};
 
 const settings = { "admin.console.writable": true, "admin.portUnification": true, ...certificate(90).stores };
 const servers = await start(settings, [OXKEEPER, OXKEEPER, hasJava ? ZOOKEEPER : OXKEEPER]);
@@ -94,6 +96,8 @@ async function inspectBothLayouts(name) {
   await page.emulateMedia({ colorScheme: "light" });
   await page.setViewportSize(DESKTOP);
 }
+
+const inspectLayouts = TEST_FULL === "yes" ? inspectBothLayouts : inspect;
 
 const publish = (name, subject = page) =>
   UPDATE_DOCS && subject.screenshot({ path: `${ROOT}/docs/pictures/console-${name}.png` });
@@ -218,7 +222,7 @@ test("sessions show addresses from every member, ephemerals and watches", async 
   await inspect("session");
 });
 
-test("activity names the busiest client and subtree", async () => {
+fullTest("activity names the busiest client and subtree", async () => {
   await underLoad([client], async () => {
     await follow("Activity");
     await see(CONFIG, region("Top clients").getByRole("row", { name: client.session }));
@@ -247,7 +251,7 @@ test("a lock shows its holder and waiters, and passes on when the holder's sessi
   await open("/services/checkout/locks");
   await see("holder", owner(holder));
   await see("waiting", owner(waiter));
-  await inspectBothLayouts("lock");
+  await inspectLayouts("lock");
   await follow(holder.session);
   await press("End session");
   for (const text of [holder.address, "lock-0000000000"]) await see(text, dialog);
@@ -272,7 +276,7 @@ test("a missing node leads to who deleted it, its data and the command that rest
   for (const text of ["delete", client.session, client.address, /^timeout=5$/, /recover .*\/scratch\/lost/])
     await see(text, newest);
   for (const text of ["<b>first</b>", "00 ff", "world:anyone:", "Searched back to"]) await see(text);
-  await inspectBothLayouts("changes");
+  await inspectLayouts("changes");
   for (const change of [client.create, client.delete]) for (const name of "ab") await change(`/scratch/${name}`);
   await page.getByLabel("Path", { exact: true }).fill("/scratch");
   await press("Show");
@@ -282,7 +286,7 @@ test("a missing node leads to who deleted it, its data and the command that rest
   await see("No changes");
 });
 
-test("a long scan shows progress, and is cancelled on request and on leaving", async () => {
+fullTest("a long scan shows progress, and is cancelled on request and on leaving", async () => {
   const cancelled = [];
   const progress = { transactions: 1_500_000, bytes: 1 << 28, total_bytes: 1 << 30 };
   await page.route("**/incident/changes?*", async (route) => {
@@ -368,7 +372,7 @@ test("markup in names and data stays text, and such a node has a URL", async () 
   await assert.rejects(client.get(`/scratch/${name}`), /-101/);
 });
 
-test("an ACL edit warns of a lockout and survives a conflict", async () => {
+fullTest("an ACL edit warns of a lockout and survives a conflict", async () => {
   await client.create("/scratch/guarded", "", [only("app")]);
   await open("/scratch/guarded");
   await press("Edit ACL");
@@ -392,7 +396,7 @@ test("an ACL edit warns of a lockout and survives a conflict", async () => {
   assert.equal(await region("ACL").getByRole("button").count(), 0);
 });
 
-test("a subtree is exported, and deleted after its path is typed", async () => {
+fullTest("a subtree is exported, and deleted after its path is typed", async () => {
   await open("/jobs");
   const [download] = await Promise.all([page.waitForEvent("download"), press("Export")]);
   assert.equal(JSON.parse(readFileSync(await download.path())).nodes.length, 251);
@@ -420,7 +424,7 @@ test("a subtree is exported, and deleted after its path is typed", async () => {
   await assert.rejects(client.get("/jobs"), /-101/);
 });
 
-test("a member links to its console", async () => {
+fullTest("a member links to its console", async () => {
   const other = servers.find((server) => server !== home && server.command === OXKEEPER);
   await follow("Ensemble");
   await follow(`Server ${other.id}`, region("Members"));
@@ -440,7 +444,7 @@ test("the page follows a failover, a lost quorum and the loss of its own server"
   await follow("Events");
   await see("This answer is partial");
   await see("election", region("Newest first"));
-  await inspectBothLayouts("events");
+  await inspectLayouts("events");
   await follow("Ensemble");
   await servers.find((server) => server !== leader && server !== home).kill();
   await see("sees no leader");
