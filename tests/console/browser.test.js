@@ -291,9 +291,9 @@ fullTest("a long scan shows progress, and is cancelled on request and on leaving
   const progress = { transactions: 1_500_000, bytes: 1 << 28, total_bytes: 1 << 30 };
   await page.route("**/incident/changes?*", async (route) => {
     const params = new URL(route.request().url()).searchParams;
-    if (params.has("cancel")) cancelled.push(params.get("scan"));
     await sleep(50);
     await route.fulfill({ json: { rows: [], notes: [], partial: true, scan: "7", progress } });
+    if (params.has("cancel")) cancelled.push(params.get("scan"));
   });
   await follow("Changes");
   await page.getByLabel("Path", { exact: true }).fill("/kafka");
