@@ -30,7 +30,7 @@ const EDGES: &[(&str, &[&str])] = &[
         "oxkeeper-server",
         &[
             "machine", "peer", "tls", "sasl", "config", "replica", "storage", "proto", "types", "tree", "zab",
-            "client", "incident", "launcher",
+            "client", "incident", "launcher", "export",
         ],
     ),
     // `tree` for the text of a quota, `incident` for times.

@@ -2,16 +2,21 @@
 //!
 //! A request passes `guard` (Host and Origin), then `login` (authentication), then the znodes' ACLs.
 
+mod acl;
 mod assets;
+mod delete;
 mod ensemble;
+mod export;
 mod guard;
 mod incident;
+mod listing;
 mod login;
 mod members;
 mod nodes;
 mod scan;
 mod search;
 mod viewer;
+mod walk;
 mod write;
 
 use super::App;
@@ -91,7 +96,11 @@ async fn api(console: &Arc<Console>, name: &str, head: &Parts, body: Body) -> Re
         }
         ("PUT" | "POST" | "DELETE", "node") => return write::run(console, viewer, &head.method, query, body).await,
         ("GET", "node") => nodes::node,
-        ("GET", "children") => nodes::children,
+        ("PUT", "acl") => return acl::set(console, viewer, query, body).await,
+        ("DELETE", "subtree") => return delete::run(console, viewer, query).await,
+        ("GET", "subtree") => delete::preview,
+        ("GET", "export") => export::export,
+        ("GET", "children") => listing::children,
         ("GET", "search") => search::search,
         ("GET", "top") => search::top,
         _ => return Err(Failure::new(StatusCode::NOT_FOUND, "unknown console request; reload the page")),
