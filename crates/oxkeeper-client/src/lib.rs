@@ -56,6 +56,7 @@ pub mod tls;
 
 pub use crate::core::call::{self, Call};
 pub use crate::core::hosts::{ConnectString, Servers};
+pub use crate::core::keeper::{Child, ChildFilter};
 pub use crate::core::sasl::Sasl;
 pub use crate::core::session::{Event, SessionState, WatchEvent};
 pub use crate::core::watches::WatchKind;

@@ -49,6 +49,8 @@ pub struct ServerConfig {
     pub keep_connections: bool,
     /// `incidentCommands`
     pub incident_commands: bool,
+    /// `keeperExtensions`
+    pub keeper_extensions: bool,
     /// Neither `snapCount` nor `snapSizeLimitInKb` is set.
     pub proportional_snapshots: bool,
     pub session_secret: Option<SessionSecret>,
@@ -106,6 +108,7 @@ impl ServerConfig {
             oracle_path: oracle_path(r, base.ensemble.as_ref())?,
             keep_connections: r.flag("keepConnectionsOnLeaderLoss")?,
             incident_commands: r.flag("incidentCommands")?,
+            keeper_extensions: r.flag("keeperExtensions")?,
             proportional_snapshots: !r.is_set("snapCount") && !r.is_set("snapSizeLimitInKb"),
             session_secret: SessionSecret::read(r)?,
             client_crl_file: r.path("ssl.crl.location"),

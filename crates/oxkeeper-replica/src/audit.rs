@@ -7,9 +7,8 @@ use crate::auth::joined_user_names;
 use crate::input::Submitted;
 use crate::options::AuthOptions;
 use bytes::Bytes;
-use oxkeeper_proto::client::{
-    CreateRequest, CreateTtlRequest, DeleteRequest, MultiOp, SetAclRequest, SetDataRequest, read_multi,
-};
+use oxkeeper_proto::client::keeper::{Write, Writes, is_envelope};
+use oxkeeper_proto::client::{CreateRequest, CreateTtlRequest, DeleteRequest, MultiOp, SetAclRequest, SetDataRequest};
 use oxkeeper_proto::jute::{DecodeError, Reader};
 use oxkeeper_tree::Applied;
 use oxkeeper_types::{Acl, CreateMode, ErrorCode, Id, OpCode, SessionId};
@@ -59,6 +58,11 @@ impl Asked {
         Some(Box::new(Asked { op: request.op, body: request.body.clone(), auth: request.auth.clone() }))
     }
 
+    /// The decoded request, if it uses Keeper's extensions.
+    pub(crate) fn extended(&self) -> Option<Writes<'_>> {
+        is_envelope(self.op, &self.body).then(|| Writes::of_multi(&self.body).ok()).flatten()
+    }
+
     /// Appends the records for the completed request. `refused` is the error that prep returned, if any.
     pub(crate) fn answered(
         self,
@@ -67,13 +71,19 @@ impl Asked {
         refused: Option<ErrorCode>,
         out: &mut Vec<AuditRecord>,
     ) {
-        let operation = operation(self.op).expect("only audited operations are kept");
+        let mut operation = operation(self.op).expect("only audited operations are kept");
         let succeeded = refused.is_none() && applied.error == ErrorCode::Ok;
         if self.op == OpCode::Multi && succeeded {
             return self.parts(session, applied, out);
         }
         // A request that cannot be decoded is recorded without details.
-        let details = self.details().unwrap_or_default();
+        let mut details = self.details().unwrap_or_default();
+        if let Some(lone) = self.extended().filter(|request| request.is_lone) {
+            // The other lone extensions are checks, which are not audited.
+            let [Write::CreateIfNotExists(create)] = &lone.parts[..] else { return };
+            operation = "create";
+            (details.path, details.mode) = (Some(create.path.to_string()), CreateMode::from_flag(create.flags));
+        }
         out.push(AuditRecord {
             session,
             client: Some(self.auth),
@@ -111,11 +121,13 @@ impl Asked {
     /// Appends a record for each write of a multi. As in ZooKeeper, the node type is given only if the created path
     /// equals the requested one, and never for a TTL node.
     fn parts(self, session: SessionId, applied: Applied, out: &mut Vec<AuditRecord>) {
-        let ops = read_multi(&mut Reader::unbounded(&self.body)).unwrap_or_default();
+        let ops = Writes::of_multi(&self.body).unwrap_or_default().parts;
         for (op, part) in ops.into_iter().zip(applied.multi) {
             let Some(operation) = operation(part.op) else { continue };
             let znode_type = match op {
-                MultiOp::Create { request, .. } if part.path.as_deref() == Some(&*request.path) => {
+                Write::Standard(MultiOp::Create { request, .. }) | Write::CreateIfNotExists(request)
+                    if part.path.as_deref() == Some(&*request.path) =>
+                {
                     CreateMode::from_flag(request.flags)
                 }
                 _ => None,

@@ -14,6 +14,7 @@ use crate::consensus::Consensus;
 use crate::extension::{self, Message, is_transfer_packet};
 use crate::failover::{DisconnectReason, Failover, MOVE_XID};
 use crate::input::Now;
+use crate::keeper;
 use crate::output::{CloseReason, Effects, Mode, Outputs, PeerOutput};
 use crate::pipeline::flight::{ClientSync, Flight, Origin, Proposed};
 use crate::pipeline::prep::{PrepRequest, Prepared};
@@ -89,6 +90,11 @@ impl Ensemble {
     #[inline]
     pub fn upstream(&self) -> Option<Upstream> {
         self.consensus.upstream()
+    }
+
+    /// Whether a write that uses Keeper's extensions would go to a leader that lacks them.
+    pub fn leader_rejects_envelopes(&self) -> bool {
+        keeper::leader_accepts_envelopes(&self.consensus) == Some(false)
     }
 
     // Time
@@ -183,15 +189,19 @@ impl Ensemble {
     }
 
     /// Sets the capability flags in an outgoing handshake packet. An observer master relays neither leader transfers nor
-    /// disk space reports.
+    /// disk space reports, and Keeper's writes only to a leader that accepts them.
     fn advertise_capabilities(&self, packet: &mut Packet) {
-        const FLAGS: i32 = extension::TRANSFER | extension::FAILOVER | space::CAPABILITY;
+        const FLAGS: i32 = extension::TRANSFER | extension::FAILOVER | space::CAPABILITY | keeper::CAPABILITY;
         match packet {
             Packet::FollowerInfo { info, .. } | Packet::ObserverInfo { info, .. } => {
                 info.protocol_version |= FLAGS | oxkeeper_zab::TRUNCATES_ACROSS_EPOCHS;
             }
             Packet::LeaderInfo { protocol_version, .. } => {
-                *protocol_version |= if self.consensus.is_learner() { extension::FAILOVER } else { FLAGS };
+                *protocol_version |= match keeper::leader_accepts_envelopes(&self.consensus) {
+                    _ if !self.consensus.is_learner() => FLAGS,
+                    Some(true) => extension::FAILOVER | keeper::CAPABILITY,
+                    _ => extension::FAILOVER,
+                };
             }
             _ => {}
         }
@@ -212,6 +222,9 @@ impl Ensemble {
         self.transfer.on_role(cx, &self.consensus, &mut service.clients);
         service.clients.on_role(cx, role);
         self.is_config_due |= self.is_synced();
+        if let Some(accepts) = keeper::leader_accepts_envelopes(&self.consensus).filter(|_| self.is_synced()) {
+            cx.signals.keeper_writes = Some(accepts);
+        }
         if role == RoleChange::Looking {
             self.freezes.clear();
             self.proposals.clear();
@@ -363,7 +376,8 @@ impl Ensemble {
     // Packets
 
     pub fn on_peer(&mut self, cx: &mut Step, service: &mut Service, input: Input) {
-        let Input::Packet { link, packet } = input else { return self.drive(cx, service, input) };
+        let Input::Packet { link, mut packet } = input else { return self.drive(cx, service, input) };
+        keeper::disarm_imitation(&self.consensus, link, &mut packet);
         if self.on_extension(cx, service, link, &packet) {
             return;
         }

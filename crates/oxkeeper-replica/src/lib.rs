@@ -34,6 +34,7 @@ mod ensemble;
 mod extension;
 mod failover;
 pub mod input;
+pub mod keeper;
 mod legacy;
 pub mod namespaces;
 pub mod options;

@@ -36,6 +36,9 @@ pub struct Signals {
     pub finished_commands: Vec<FinishedCommand>,
     /// For the log and the metrics, in order.
     pub failover_events: Vec<FailoverEvent>,
+    /// Whether the new leader accepts [Keeper's writes](crate::keeper). The I/O layer must store it before it processes
+    /// [`Control::Serve`]. A standalone server always accepts them.
+    pub keeper_writes: Option<bool>,
     /// The number of sessions that this server has expired.
     pub sessions_expired: usize,
 }

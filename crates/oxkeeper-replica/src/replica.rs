@@ -6,7 +6,7 @@ use crate::clients::{Accepted, Admission, Clients, OwnWrite, Upstream};
 use crate::ensemble::Ensemble;
 use crate::input::{Event, Input, Now, Submitted};
 use crate::options::{Options, Setup};
-use crate::output::{Effects, Outputs, Signals};
+use crate::output::{CloseReason, Effects, Outputs, Signals};
 use crate::pipeline::flight::{ClientSync, Flight, Origin};
 use crate::pipeline::prep::PrepRequest;
 use crate::pipeline::reply::send_sync_reply;
@@ -24,6 +24,7 @@ use crate::transfer::{TransferError, TransferGoal, TransferResult, command};
 use crate::watch::WatchTable;
 use bytes::Bytes;
 use oxkeeper_proto::client::ConnectRequest;
+use oxkeeper_proto::client::keeper::is_envelope;
 use oxkeeper_proto::jute::Writer;
 use oxkeeper_types::persist::{Persist, Persisted};
 use oxkeeper_types::{ConnId, Millis, OpCode, SessionId, Zxid};
@@ -298,6 +299,13 @@ impl Replica {
     }
 
     fn on_request(&mut self, cx: &mut Step, mut request: Submitted) {
+        // Another leader would take it for a malformed multi. Later writes of the connection must not overtake it.
+        if is_envelope(request.op, &request.body)
+            && self.ensemble.as_ref().is_some_and(Ensemble::leader_rejects_envelopes)
+        {
+            self.service.clients.on_disconnected(request.conn);
+            return cx.out.close(request.conn, CloseReason::NotServing);
+        }
         if self.service.clients.is_local(request.session) {
             let upstream = self.upstream();
             let Some((next, upgrade)) = self.service.clients.on_local_request(cx, request, upstream) else { return };

@@ -8,8 +8,8 @@ use crate::consensus::Consensus;
 use crate::output::Outputs;
 use crate::step::Step;
 use bytes::Bytes;
-use oxkeeper_proto::client::{MultiOp, read_multi};
-use oxkeeper_proto::jute::Reader;
+use oxkeeper_proto::client::MultiOp;
+use oxkeeper_proto::client::keeper::{Write, Writes};
 use oxkeeper_proto::quorum::{Forwarded, Packet};
 use oxkeeper_types::{ErrorCode, Millis, OpCode, ServerId, SessionId, Xid};
 use oxkeeper_zab::{LinkId, Zab, ZabReport};
@@ -138,10 +138,15 @@ impl DiskSpace {
 /// Any update counts, even one that shrinks a node, because it is the log that fills the disk.
 pub(crate) fn adds_data(op: OpCode, body: &[u8]) -> bool {
     use OpCode::{Create, Create2, CreateContainer, CreateTtl, Multi, SetAcl, SetData};
+    let adds_nothing = |part: &Write| {
+        matches!(
+            part,
+            Write::Standard(MultiOp::Delete(_) | MultiOp::Check(_)) | Write::CheckNotExists(_) | Write::CheckStat(..)
+        )
+    };
     match op {
         Create | Create2 | CreateContainer | CreateTtl | SetData | SetAcl => true,
-        Multi => !read_multi(&mut Reader::unbounded(body))
-            .is_ok_and(|parts| parts.iter().all(|part| matches!(part, MultiOp::Delete(_) | MultiOp::Check(_)))),
+        Multi => !Writes::of_multi(body).is_ok_and(|multi| multi.parts.iter().all(adds_nothing)),
         _ => false,
     }
 }

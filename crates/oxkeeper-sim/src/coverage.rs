@@ -37,6 +37,8 @@ pub const FLOORS: &[Floor] = &[
     floor("writes_acked", 600_000, "writes were judged"),
     floor("reads_checked", 450_000, "reads were judged"),
     floor("reads_arrived", 450_000, "reads came to a server behind the word of a commit"),
+    floor("keeper writes", 15_000, "writes with Keeper's extensions were checked"),
+    floor("keeper lists", 6000, "filtered lists were checked"),
     floor("syncs_checked", 60_000, "syncs were judged"),
     floor("learner_answers", 400_000, "learners' requests were answered in order"),
     floor("requests_relayed", 10_000, "requests passed through an observer master"),

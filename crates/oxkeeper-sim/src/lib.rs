@@ -12,6 +12,7 @@ pub mod coverage;
 pub mod fault;
 pub mod foreign;
 pub mod host;
+mod keeper;
 pub mod knobs;
 mod legacy;
 pub mod machine;

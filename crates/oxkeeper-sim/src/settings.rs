@@ -50,6 +50,9 @@ fn text(options: &RunOptions, host: &Host) -> String {
     if !keeps_connections(options, host.id.0 as usize - 1) {
         text.push_str("keepConnectionsOnLeaderLoss=false\n");
     }
+    if crate::keeper::is_enabled(options, host.id.0 as usize - 1) {
+        text.push_str("keeperExtensions=true\n");
+    }
     if options.observer_masters {
         // Small, so that observers also synchronise from the log and from snapshots.
         text.push_str("observerMasterPort=2191\nobserverMaster.sizeLimit=2000\n");

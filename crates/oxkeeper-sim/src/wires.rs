@@ -5,6 +5,7 @@ use crate::machine;
 use crate::network::{ConnKey, Kind, Side};
 use crate::world::World;
 use bytes::BytesMut;
+use oxkeeper_proto::client::keeper::Extension;
 use oxkeeper_proto::client::{ConnectResponse, ReplyHeader};
 use oxkeeper_proto::frame::{self, Frame};
 use oxkeeper_proto::jute::Reader;
@@ -112,6 +113,11 @@ impl World {
                 frames(inbound, greeted, |body, is_handshake| {
                     let (xid, op) =
                         if is_handshake { (0, OpCode::CreateSession.number()) } else { (int(body, 0), int(body, 4)) };
+                    let op = match Extension::from_number(op) {
+                        Some(extension) if extension.is_write() => OpCode::Multi.number(),
+                        Some(_) => OpCode::GetChildren2.number(),
+                        None => op,
+                    };
                     check.on_request_arrived(connection, xid, OpCode::from_number(op));
                     if matches!(route(op), Route::Read(_)) {
                         reads.push_back((xid, arrived));

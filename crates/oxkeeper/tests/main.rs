@@ -16,6 +16,7 @@ mod file_check;
 mod file_tools;
 mod full_disks;
 mod help;
+mod keeper;
 mod kept_nodes;
 mod linearizable;
 mod local_sessions;

@@ -4,6 +4,7 @@ mod builder;
 mod connection;
 mod due;
 mod events;
+mod keeper;
 mod linearizable;
 mod mailbox;
 mod registry;

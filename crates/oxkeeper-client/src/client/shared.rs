@@ -8,6 +8,7 @@ use super::mailbox::{Inbox, Mailbox};
 use super::registry::{NewWatch, OneShotKind, Registry, StreamKind, Watched};
 use crate::ClientError;
 use crate::core::call::{self, Reply, Request};
+use crate::core::keeper::Extended;
 use crate::core::session::{Event, Outcome, Session, SessionState, Ticket};
 use foldhash::fast::RandomState;
 use oxkeeper_types::{ErrorCode, Millis, OpCode};
@@ -95,6 +96,19 @@ impl Shared {
         let sent = self.lock().submit(request, watch, self.now())?;
         self.wake.notify_one();
         Ok(sent)
+    }
+
+    /// Sends a request that uses Keeper's extensions. `None` if the current connection lacks them.
+    pub fn submit_extended(&self, extended: Extended) -> Result<Option<(Ticket, Answer)>, ClientError> {
+        let (mut inner, now) = (self.lock(), self.now());
+        let (ticket, named) = (inner.take_ticket(), (extended.request.op, extended.request.path.clone()));
+        if !inner.session.submit_extended(ticket, extended, now)? {
+            return Ok(None);
+        }
+        let answer = inner.wait_for(ticket, named, None, now);
+        drop(inner);
+        self.wake.notify_one();
+        Ok(Some((ticket, answer)))
     }
 
     /// A request that nobody waits for. Where it cannot be sent any more there is nothing it could do.
@@ -237,13 +251,26 @@ impl Inner {
         watch: Option<NewWatch>,
         now: Millis,
     ) -> Result<(Ticket, Answer), ClientError> {
-        let (answer, receiver) = oneshot::channel();
-        let ticket = Ticket(self.next_ticket);
-        self.next_ticket += 1;
-        let (op, path) = (request.op, request.path.clone());
+        let (ticket, named) = (self.take_ticket(), (request.op, request.path.clone()));
         self.session.submit(ticket, request, now)?;
+        Ok((ticket, self.wait_for(ticket, named, watch, now)))
+    }
+
+    fn take_ticket(&mut self) -> Ticket {
+        self.next_ticket += 1;
+        Ticket(self.next_ticket - 1)
+    }
+
+    fn wait_for(
+        &mut self,
+        ticket: Ticket,
+        (op, path): (OpCode, String),
+        watch: Option<NewWatch>,
+        now: Millis,
+    ) -> Answer {
+        let (answer, receiver) = oneshot::channel();
         self.waiting.insert(ticket, Waiting { answer, watch, since: now, op, path });
-        Ok((ticket, receiver))
+        receiver
     }
 
     /// An answer that still comes may leave a watch: it stays with the session, and nobody hears of it.

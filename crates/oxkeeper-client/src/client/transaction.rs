@@ -199,7 +199,8 @@ impl MultiRead {
     pub fn children(self, path: &str) -> MultiRead {
         self.with(path, true)
     }
-    /// Sends the batch. Oxkeeper rejects it with `MarshallingError` if the response would exceed its size limit.
+    /// Sends the batch. Oxkeeper rejects it with `MarshallingError` if the response would exceed its size limit, or with
+    /// `BadArguments` on a connection that uses [Keeper's extensions](Client::children_filtered).
     pub fn fetch(self) -> Request<Vec<ReadAnswer>> {
         let MultiRead { client, reads, wrong } = self;
         if let Some(error) = wrong {

@@ -53,7 +53,7 @@ pub struct Call<T> {
 }
 
 impl<T> Call<T> {
-    fn new(op: OpCode, path: &str, body: impl FnOnce(&mut Writer), decode: Decode<T>) -> Call<T> {
+    pub(super) fn new(op: OpCode, path: &str, body: impl FnOnce(&mut Writer), decode: Decode<T>) -> Call<T> {
         let mut out = Vec::with_capacity(path.len() + FIELDS_BYTES);
         body(&mut Writer::new(&mut out));
         let request = Request { op, path: path.to_string(), body: out, xid: None, watch: WatchEffect::None };
@@ -114,7 +114,7 @@ fn nothing(_: &mut Reader) -> Result<(), DecodeError> {
 fn text(r: &mut Reader) -> Result<String, DecodeError> {
     Ok(r.required_string()?.into_owned())
 }
-fn texts(r: &mut Reader) -> Result<Vec<String>, DecodeError> {
+pub(super) fn texts(r: &mut Reader) -> Result<Vec<String>, DecodeError> {
     Ok(r.strings()?.into_iter().map(|s| s.into_owned()).collect())
 }
 fn text_and_stat(r: &mut Reader) -> Result<(String, Stat), DecodeError> {
@@ -127,7 +127,12 @@ pub(crate) fn data(r: &mut Reader) -> Result<(Vec<u8>, Stat), DecodeError> {
     let (data, stat) = data_and_stat(r)?;
     Ok((data.unwrap_or_default(), stat))
 }
-fn create_body<'a>(path: &'a str, data: Option<&'a [u8]>, acl: &[Acl], mode: CreateMode) -> CreateRequest<'a> {
+pub(super) fn create_body<'a>(
+    path: &'a str,
+    data: Option<&'a [u8]>,
+    acl: &[Acl],
+    mode: CreateMode,
+) -> CreateRequest<'a> {
     CreateRequest { path: path.into(), data, acl: Some(acl.to_vec()), flags: mode.flag() }
 }
 

@@ -2,6 +2,7 @@
 //! timestamps, and produces bytes and outcomes.
 
 use super::call::{self, Reply, Request, WatchEffect};
+use super::keeper::{self, Extended, Flags};
 pub use super::outcome::*;
 use super::sasl::{Mechanism, Sasl};
 use super::watches::{WatchKind, Watches};
@@ -87,6 +88,8 @@ pub struct Session {
     exchange: Option<Exchange>,
     /// The scheme that the server has not taken, and why, for messages.
     refused: String,
+    /// `None` until they have been read on this connection.
+    keeper_flags: Option<Flags>,
     closing: bool,
     input: Vec<u8>,
     output: Vec<u8>,
@@ -128,6 +131,7 @@ impl Session {
             sasl: None,
             exchange: None,
             refused: String::new(),
+            keeper_flags: None,
             closing: false,
             input: Vec::new(),
             output: Vec::new(),
@@ -228,6 +232,7 @@ impl Session {
 
     /// Fails the requests in flight. Unsent requests stay queued.
     pub fn on_disconnected(&mut self) {
+        self.keeper_flags = None;
         self.output.clear();
         self.input.clear();
         let lists = [&mut self.in_flight, &mut self.pings, &mut self.auths, &mut self.set_watches];
@@ -256,8 +261,7 @@ impl Session {
         }
     }
 
-    /// Queues a request, to be sent as soon as there is a connection.
-    pub fn submit(&mut self, ticket: Ticket, request: Request, now: Millis) -> Result<(), ClientError> {
+    fn check_limits(&self, request: &Request) -> Result<(), ClientError> {
         if self.state.is_final() || self.closing {
             return Err(self.end_reason());
         }
@@ -268,8 +272,29 @@ impl Session {
         let bytes = HEADER_BYTES + request.body.len();
         if bytes > self.options.request_bytes_max {
             let max = self.options.request_bytes_max;
-            return Err(ClientError::TooLarge { op: request.op, path: request.path, bytes, max });
+            return Err(ClientError::TooLarge { op: request.op, path: request.path.clone(), bytes, max });
         }
+        Ok(())
+    }
+
+    /// The extensions that this connection supports, once [`keeper::read_flags`] has had its response.
+    pub fn keeper_flags(&self) -> Option<Flags> {
+        self.keeper_flags
+    }
+
+    /// Sends a request if this connection supports it, and returns whether it does. It is never queued for a later one.
+    pub fn submit_extended(&mut self, ticket: Ticket, extended: Extended, now: Millis) -> Result<bool, ClientError> {
+        self.check_limits(&extended.request)?;
+        let is_supported = self.keeper_flags.is_some_and(|flags| flags.contains(extended.needs));
+        if is_supported {
+            self.send_as(extended.op, Some(ticket), extended.request, now);
+        }
+        Ok(is_supported)
+    }
+
+    /// Queues a request, to be sent as soon as there is a connection.
+    pub fn submit(&mut self, ticket: Ticket, request: Request, now: Millis) -> Result<(), ClientError> {
+        self.check_limits(&request)?;
         if request.op == OpCode::Auth {
             self.credentials.push((request.path.clone(), request.body.clone()));
             if !self.state.is_connected() {
@@ -415,7 +440,7 @@ impl Session {
             Ok(Some(token)) => {
                 let xid = self.take_xid();
                 self.exchange = Some(Exchange { xid, next });
-                self.put(xid, OpCode::Sasl, &call::sasl(&token).request.body, now);
+                self.put(xid, OpCode::Sasl.number(), &call::sasl(&token).request.body, now);
             }
             Err(reason) => self.refuse(format!("sasl ({reason})")),
         }
@@ -470,9 +495,13 @@ impl Session {
     }
 
     fn send(&mut self, ticket: Option<Ticket>, request: Request, now: Millis) {
+        self.send_as(request.op.number(), ticket, request, now);
+    }
+
+    fn send_as(&mut self, number: i32, ticket: Option<Ticket>, request: Request, now: Millis) {
         let Request { op, path, body, xid, watch } = request;
         let xid = xid.unwrap_or_else(|| self.take_xid());
-        self.put(xid, op, &body, now);
+        self.put(xid, number, &body, now);
         let list = match xid {
             XID_PING => &mut self.pings,
             XID_AUTH => &mut self.auths,
@@ -489,9 +518,9 @@ impl Session {
         xid
     }
 
-    fn put(&mut self, xid: Xid, op: OpCode, body: &[u8], now: Millis) {
+    fn put(&mut self, xid: Xid, op: i32, body: &[u8], now: Millis) {
         frame::append(&mut self.output, |b| {
-            RequestHeader { xid, op: op.number() }.write(&mut Writer::new(b));
+            RequestHeader { xid, op }.write(&mut Writer::new(b));
             b.extend_from_slice(body);
         });
         self.last_sent = now;
@@ -531,6 +560,9 @@ impl Session {
             self.outcomes.push(Outcome::Event(Event::Rewatched { missed }));
         }
         self.note_watch(&entry, header.error);
+        if entry.op == OpCode::GetData && entry.path == keeper::FLAGS_PATH {
+            self.keeper_flags = Some(keeper::announced(r.remaining()));
+        }
         if entry.op == OpCode::Auth && header.error != 0 {
             let result = Err(ClientError::AuthFailed { scheme: entry.path.clone() });
             self.outcomes.extend(entry.ticket.map(|ticket| Outcome::Done { ticket, result }));

@@ -18,6 +18,11 @@ pub(super) const ROWS: &[OptionDef] = &[
     z("localSessionsEnabled", flag(false), "In an ensemble, keep new sessions on their own server, unreplicated."),
     z("localSessionsUpgradingEnabled", flag(false), "Make a local session global at its first ephemeral node."),
     g("extendedTypesEnabled", flag(false), "Enable TTL nodes. Server IDs must then be at most 254."),
+    g(
+        "keeperExtensions",
+        flag(false),
+        "Offer ClickHouse Keeper's protocol extensions to clients that ask for them. Difference: Oxkeeper only.",
+    ),
     g("emulate353TTLNodes", flag(false), "Read TTL nodes created by ZooKeeper 3.5.3."),
     d(
         "znode.container.checkIntervalMs",

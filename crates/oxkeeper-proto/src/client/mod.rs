@@ -1,6 +1,7 @@
 //! Records of the client port: connect, request header and bodies, replies, watch events.
 
 mod connect;
+pub mod keeper;
 mod multi;
 mod reply;
 mod request;

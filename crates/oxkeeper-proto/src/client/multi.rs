@@ -47,24 +47,33 @@ impl MultiOp<'_> {
     pub fn is_read(&self) -> bool {
         matches!(self, MultiOp::GetData(_) | MultiOp::GetChildren(_))
     }
+    pub(super) fn write(&self, w: &mut Writer) {
+        match self {
+            MultiOp::Create { request, .. } => request.write(w),
+            MultiOp::CreateTtl(request) => request.write(w),
+            MultiOp::Delete(request) => request.write(w),
+            MultiOp::SetData(request) => request.write(w),
+            MultiOp::Check(request) => request.write(w),
+            MultiOp::GetData(request) | MultiOp::GetChildren(request) => request.write(w),
+        }
+    }
 }
 
 /// The operations of one multi: all writes or all reads.
 pub type MultiOps<'a> = Vec<MultiOp<'a>>;
 
-struct MultiHeader {
-    op: i32,
-    done: bool,
+pub(super) struct MultiHeader {
+    pub op: i32,
+    pub done: bool,
+    /// Always -1 in requests.
+    error: i32,
 }
 
 impl MultiHeader {
-    fn read(r: &mut Reader) -> Result<MultiHeader, DecodeError> {
-        let header = MultiHeader { op: r.int()?, done: r.boolean()? };
-        // The error code: always -1 in requests, and repeated in the body of an error result.
-        r.int()?;
-        Ok(header)
+    pub fn read(r: &mut Reader) -> Result<MultiHeader, DecodeError> {
+        Ok(MultiHeader { op: r.int()?, done: r.boolean()?, error: r.int()? })
     }
-    fn write(op: i32, done: bool, error: i32, w: &mut Writer) {
+    pub fn write(op: i32, done: bool, error: i32, w: &mut Writer) {
         w.int(op);
         w.boolean(done);
         w.int(error);
@@ -92,7 +101,7 @@ pub fn read_multi_op<'a>(r: &mut Reader<'a>) -> Result<Option<MultiOp<'a>>, Deco
     if header.done { Ok(None) } else { read_one(r, header.op, at).map(Some) }
 }
 
-fn read_one<'a>(r: &mut Reader<'a>, number: i32, at: usize) -> Result<MultiOp<'a>, DecodeError> {
+pub(super) fn read_one<'a>(r: &mut Reader<'a>, number: i32, at: usize) -> Result<MultiOp<'a>, DecodeError> {
     let unknown = || DecodeError::Unknown { at, what: "operation in multi", value: number as i64 };
     Ok(match OpCode::from_number(number).ok_or_else(unknown)? {
         op @ (OpCode::Create | OpCode::Create2 | OpCode::CreateContainer) => {
@@ -117,14 +126,7 @@ fn read_one<'a>(r: &mut Reader<'a>, number: i32, at: usize) -> Result<MultiOp<'a
 pub fn write_multi(ops: &[MultiOp], w: &mut Writer) {
     for op in ops {
         MultiHeader::write(op.op().number(), false, -1, w);
-        match op {
-            MultiOp::Create { request, .. } => request.write(w),
-            MultiOp::CreateTtl(request) => request.write(w),
-            MultiOp::Delete(request) => request.write(w),
-            MultiOp::SetData(request) => request.write(w),
-            MultiOp::Check(request) => request.write(w),
-            MultiOp::GetData(request) | MultiOp::GetChildren(request) => request.write(w),
-        }
+        op.write(w);
     }
     MultiHeader::write(-1, true, -1, w);
 }
@@ -211,6 +213,8 @@ pub fn read_multi_results(r: &mut Reader) -> Result<Vec<MultiResult>, DecodeErro
             return Ok(results);
         }
         results.push(match OpCode::from_number(header.op) {
+            // ClickHouse Keeper's form of a failed read, which has no body.
+            Some(OpCode::GetData | OpCode::GetChildren) if header.error != 0 => MultiResult::Error(header.error),
             Some(OpCode::Create) => MultiResult::Create { path: r.required_string()?.into_owned() },
             Some(OpCode::Create2) => {
                 let path = r.required_string()?.into_owned();

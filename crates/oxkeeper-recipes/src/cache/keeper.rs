@@ -263,7 +263,12 @@ impl Keeper {
             let answers = match request.answers().await {
                 Err(error) if error.is(ErrorCode::Unimplemented) && !self.one_by_one => Vec::new(),
                 // The response would exceed the server's limit.
-                Err(error) if error.is(ErrorCode::MarshallingError) && !self.one_by_one => Vec::new(),
+                Err(error)
+                    if matches!(error.code(), Some(ErrorCode::MarshallingError | ErrorCode::BadArguments))
+                        && !self.one_by_one =>
+                {
+                    Vec::new()
+                }
                 result => result?,
             };
             if answers.len() != count && !self.one_by_one {

@@ -6,7 +6,8 @@
 
 use crate::input::Submitted;
 use crate::output::Delivery;
-use oxkeeper_proto::client::{CreateRequest, MultiOp, read_multi};
+use oxkeeper_proto::client::keeper::{Write, Writes};
+use oxkeeper_proto::client::{CreateRequest, MultiOp};
 use oxkeeper_proto::jute::Reader;
 use oxkeeper_proto::txn::TxnHeader;
 use oxkeeper_tree::Applied;
@@ -127,9 +128,11 @@ pub(super) fn creates_ephemeral(op: OpCode, body: &[u8]) -> bool {
     let mut reader = Reader::unbounded(body);
     match op {
         OpCode::Create | OpCode::Create2 => CreateRequest::read(&mut reader).is_ok_and(|r| is_ephemeral(r.flags)),
-        OpCode::Multi => read_multi(&mut reader).unwrap_or_default().iter().any(|part| match part {
-            MultiOp::Create { request, .. } => is_ephemeral(request.flags),
-            MultiOp::CreateTtl(request) => is_ephemeral(request.flags),
+        OpCode::Multi => Writes::of_multi(body).unwrap_or_default().parts.iter().any(|part| match part {
+            Write::Standard(MultiOp::Create { request, .. }) | Write::CreateIfNotExists(request) => {
+                is_ephemeral(request.flags)
+            }
+            Write::Standard(MultiOp::CreateTtl(request)) => is_ephemeral(request.flags),
             _ => false,
         }),
         _ => false,

@@ -14,6 +14,7 @@ use crate::session::Speaker;
 use crate::space::DISK_FULL;
 use crate::step::Step;
 use oxkeeper_proto::client::SetDataRequest;
+use oxkeeper_proto::client::keeper::is_envelope;
 use oxkeeper_proto::jute::Writer;
 use oxkeeper_proto::quorum::{self, Packet};
 use oxkeeper_proto::txn::{Txn, TxnEntry};
@@ -143,7 +144,8 @@ impl Clients {
     }
 
     fn origin_of(&self, request: &Submitted) -> Origin {
-        let asked = if self.is_audited { Asked::of(request) } else { None };
+        // The response to an envelope depends on the request.
+        let asked = if self.is_audited || is_envelope(request.op, &request.body) { Asked::of(request) } else { None };
         Origin::Client { conn: request.conn, xid: request.xid, asked }
     }
 
@@ -268,11 +270,11 @@ impl Clients {
             }
             Origin::Client { conn, xid, asked } => {
                 reason = CloseReason::SessionClosed;
-                if !send_reply(conn, xid, entry, applied, refused, out) {
+                if !send_reply(conn, xid, asked.as_deref().and_then(Asked::extended), entry, applied, refused, out) {
                     self.sessions.set_stale(conn);
                 }
                 self.on_responded(conn);
-                if let Some(asked) = asked {
+                if let Some(asked) = asked.filter(|_| self.is_audited) {
                     asked.answered(session, applied.clone(), refused, &mut out.audited);
                 }
             }

@@ -2,17 +2,21 @@
 
 use super::flight::ClientSync;
 use crate::input::Submitted;
+use crate::keeper;
 use crate::output::{CloseReason, Outputs};
+use oxkeeper_proto::client::keeper::Writes;
 use oxkeeper_proto::client::{MultiResult, ReplyHeader, SyncRequest, write_multi_results};
 use oxkeeper_proto::jute::{Reader, Writer};
 use oxkeeper_proto::txn::{Txn, TxnEntry};
 use oxkeeper_tree::Applied;
 use oxkeeper_types::{ConnId, ErrorCode, OpCode, Stat, Xid, Zxid};
 
-/// Responds to a write, or closes the connection and returns false if its session has moved.
+/// Responds to a write, or closes the connection and returns false if its session has moved. `extended` is the
+/// request, if it uses Keeper's extensions.
 pub(crate) fn send_reply(
     conn: ConnId,
     xid: Xid,
+    extended: Option<Writes>,
     txn: &TxnEntry,
     applied: &Applied,
     refused: Option<ErrorCode>,
@@ -25,7 +29,10 @@ pub(crate) fn send_reply(
         out.close(conn, CloseReason::SessionMoved);
         return false;
     }
-    out.send(conn, true, |b| write_reply(xid, txn, applied, refused, b));
+    out.send(conn, true, |b| match &extended {
+        Some(request) if applied.op == OpCode::Multi => keeper::write_reply(xid, request, applied, b),
+        _ => write_reply(xid, txn, applied, refused, b),
+    });
     true
 }
 
@@ -85,7 +92,7 @@ fn stat(applied: &Applied) -> Stat {
     applied.stat.unwrap_or_else(|| panic!("{:?} applied at {} without a stat", applied.op, applied.zxid))
 }
 
-fn multi_result(part: &Applied) -> MultiResult {
+pub(crate) fn multi_result(part: &Applied) -> MultiResult {
     match part.op {
         // Within the span of a leader's fuzzy snapshot, a learner's tree may already contain the transaction.
         _ if part.is_refused() => MultiResult::Error(part.error.number()),

@@ -38,7 +38,7 @@ impl<W: WatchAccess> Reading<'_, W> {
         Ok(())
     }
 
-    pub(super) fn register(&self, path: &str, kind: WatchKind) {
+    pub(crate) fn register(&self, path: &str, kind: WatchKind) {
         self.watches.with(|table| table.add(self.caller.conn, path, kind));
     }
 }

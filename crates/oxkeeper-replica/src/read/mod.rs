@@ -19,6 +19,7 @@ use crate::auth::AclMemo;
 use crate::namespaces::Namespaces;
 use crate::options::Options;
 use crate::state::{Caller, State, WatchAccess};
+pub(crate) use multi::ResponseLimits;
 use oxkeeper_proto::client::{ReplyHeader, XID_PING, write_multi_results};
 use oxkeeper_proto::frame;
 use oxkeeper_proto::jute::{DecodeError, Reader, Writer};
@@ -28,9 +29,9 @@ pub use sliced::{Slice, SlicedRead};
 use std::cell::{Cell, RefCell};
 
 /// The work of visiting a node, which is mostly a cache miss.
-const ITEM_WORK: usize = 96;
+pub(crate) const ITEM_WORK: usize = 96;
 /// The work per byte of a request that consists of paths to look up.
-const PATH_WORK: usize = 12;
+pub(crate) const PATH_WORK: usize = 12;
 
 /// Why a read fails.
 #[derive(Clone, Copy, Debug)]
@@ -121,26 +122,15 @@ impl State {
         mut request: ReadRequest,
         out: &mut Vec<u8>,
     ) -> Option<(ReadDone, usize)> {
-        let (reading, zxid) = (Reading::new(self, self.tree.current_view(), context), self.tree.last_processed());
-        let mut answered = match request.op {
+        let reading = Reading::new(self, self.tree.current_view(), context);
+        let restored = match request.op {
             OpCode::SetWatches | OpCode::SetWatches2 => reading.restore_watches(request.op, request.body, out),
             _ => Ok(()),
         };
         if request.op == OpCode::Ping {
             request.xid = XID_PING;
         }
-        let start = out.len();
-        frame::append(out, |out| {
-            let mut w = Writer::new(out);
-            ReplyHeader { xid: request.xid, zxid, error: 0 }.write(&mut w);
-            answered = answered.and_then(|()| reading.answer(request.op, request.body, &mut w));
-        });
-        let Err(refusal) = answered else {
-            return Some((ReadDone { error: ErrorCode::Ok, malformed: None }, reading.work.get()));
-        };
-        out.truncate(start);
-        (!matches!(refusal, Refusal::TooLarge))
-            .then(|| (write_refusal(request, zxid, refusal, out), reading.work.get()))
+        reading.respond(request, out, |w| restored.and_then(|()| reading.answer(request.op, request.body, w)))
     }
 }
 
@@ -166,21 +156,42 @@ fn write_refusal(request: ReadRequest, zxid: Zxid, refusal: Refusal, out: &mut V
 }
 
 impl<'a, W: WatchAccess> Reading<'a, W> {
-    fn new(state: &'a State, view: View<'a>, context: ReadContext<'a, W>) -> Reading<'a, W> {
+    pub fn new(state: &'a State, view: View<'a>, context: ReadContext<'a, W>) -> Reading<'a, W> {
         let ReadContext { options, caller, watches, reads, work_max } = context;
         let (reads, acl_memo, work) = (RefCell::new(reads), AclMemo::default(), Cell::new(0));
         Reading { state, view, options, caller, watches, reads, acl_memo, work, work_max }
     }
 
+    /// Appends the response whose body `answer` writes, or its error. Returns what [`State::read_within`] does.
+    #[inline]
+    pub fn respond(
+        &self,
+        request: ReadRequest,
+        out: &mut Vec<u8>,
+        answer: impl FnOnce(&mut Writer) -> Result<(), Refusal>,
+    ) -> Option<(ReadDone, usize)> {
+        let (start, zxid, mut answered) = (out.len(), self.state.tree.last_processed(), Ok(()));
+        frame::append(out, |out| {
+            let mut w = Writer::new(out);
+            ReplyHeader { xid: request.xid, zxid, error: 0 }.write(&mut w);
+            answered = answer(&mut w);
+        });
+        let Err(refusal) = answered else {
+            return Some((ReadDone { error: ErrorCode::Ok, malformed: None }, self.work.get()));
+        };
+        out.truncate(start);
+        (!matches!(refusal, Refusal::TooLarge)).then(|| (write_refusal(request, zxid, refusal, out), self.work.get()))
+    }
+
     /// Records work. Returns whether there is room for more.
     #[inline]
-    fn spend(&self, work: usize) -> bool {
+    pub fn spend(&self, work: usize) -> bool {
         self.work.set(self.work.get() + work);
         self.work.get() < self.work_max
     }
 
     /// Fails early for a read that is known to need this much work.
-    fn require_room(&self, work: usize) -> Result<(), Refusal> {
+    pub fn require_room(&self, work: usize) -> Result<(), Refusal> {
         if work > self.work_max { Err(Refusal::TooLarge) } else { Ok(()) }
     }
 
@@ -212,14 +223,14 @@ impl<'a, W: WatchAccess> Reading<'a, W> {
     }
 
     /// The same in the view, for READ.
-    fn readable(&self, path: &str) -> Result<ViewNode<'a>, ErrorCode> {
+    pub fn readable(&self, path: &str) -> Result<ViewNode<'a>, ErrorCode> {
         let node = self.view.node(path).ok_or(ErrorCode::NoNode)?;
         self.check_acl(node.acl(), Perms::READ)?;
         Ok(node)
     }
 
     /// For the metrics by namespace.
-    fn count(&self, path: &str, bytes: usize) {
+    pub fn count(&self, path: &str, bytes: usize) {
         self.reads.borrow_mut().read(path, bytes);
     }
 
@@ -227,7 +238,7 @@ impl<'a, W: WatchAccess> Reading<'a, W> {
         self.check_acl(self.state.tree.acl_of(node), perms)
     }
 
-    fn check_acl(&self, acl: Option<&AclList>, perms: Perms) -> Result<(), ErrorCode> {
+    pub fn check_acl(&self, acl: Option<&AclList>, perms: Perms) -> Result<(), ErrorCode> {
         let acl = acl.map(|list| &**list);
         if self.acl_memo.allowed(self.options, acl, perms, self.caller.auth) { Ok(()) } else { Err(ErrorCode::NoAuth) }
     }

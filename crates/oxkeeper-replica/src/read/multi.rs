@@ -2,11 +2,13 @@
 
 use super::children::Listing;
 use super::{ITEM_WORK, PATH_WORK, Reading, Refusal};
+use crate::options::Options;
 use crate::state::WatchAccess;
 use oxkeeper_proto::client::{
     MultiOp, MultiResult, read_multi, read_multi_op, write_multi_result, write_multi_result_header, write_multi_results,
 };
 use oxkeeper_proto::jute::{Reader, Writer};
+use oxkeeper_tree::ViewNode;
 use oxkeeper_types::ErrorCode;
 use std::collections::BTreeSet;
 
@@ -15,6 +17,31 @@ const RESPONSE_BYTES_MAX: usize = 128 << 20;
 /// How much of that may come from repeated reads, which would otherwise turn one large node into a huge response.
 const REPEATED_BYTES_MAX: usize = 4 << 20;
 
+/// Bounds the size of a response that combines many nodes.
+#[derive(Debug, Default)]
+pub(crate) struct ResponseLimits {
+    /// The operations so far, by opcode and node.
+    seen: BTreeSet<(i32, u32)>,
+    bytes: usize,
+    repeated_bytes: usize,
+}
+
+impl ResponseLimits {
+    /// Records an operation, and returns whether it repeats an earlier one.
+    pub fn is_repeated(&mut self, op: i32, node: ViewNode) -> bool {
+        !self.seen.insert((op, node.slot()))
+    }
+
+    /// Returns whether the response is still within the limits.
+    pub fn add(&mut self, options: &Options, bytes: usize, is_repeated: bool) -> bool {
+        self.bytes += bytes;
+        self.repeated_bytes += if is_repeated { bytes } else { 0 };
+        // A raised `jute.maxbuffer` raises both limits.
+        let floor = options.record_bytes_max;
+        self.bytes <= RESPONSE_BYTES_MAX.max(floor) && self.repeated_bytes <= REPEATED_BYTES_MAX.max(floor)
+    }
+}
+
 /// The progress of a multiRead.
 #[derive(Debug, Default)]
 pub(super) struct MultiRead {
@@ -22,10 +49,7 @@ pub(super) struct MultiRead {
     offset: usize,
     /// Its unfinished list, and whether that repeats an earlier operation.
     listing: Option<(Listing, bool)>,
-    /// The operations so far, by opcode and node.
-    seen: BTreeSet<(i32, u32)>,
-    bytes: usize,
-    repeated_bytes: usize,
+    limits: ResponseLimits,
 }
 
 /// The operations that succeeded and the sizes of their results, for the metrics.
@@ -88,7 +112,7 @@ impl MultiRead {
                 return Ok(None);
             }
         };
-        let is_repeated = !self.seen.insert((op.op().number(), node.slot()));
+        let is_repeated = self.limits.is_repeated(op.op().number(), node);
         write_multi_result_header(op.op(), w);
         if let MultiOp::GetChildren(_) = op {
             self.listing = Some((Listing::begin(node, false, w), is_repeated));
@@ -108,14 +132,7 @@ impl MultiRead {
         bytes: usize,
         is_repeated: bool,
     ) -> Result<(), ErrorCode> {
-        self.bytes += bytes;
-        self.repeated_bytes += if is_repeated { bytes } else { 0 };
-        // A raised `jute.maxbuffer` raises both limits.
-        let floor = reading.options.record_bytes_max;
-        if self.bytes > RESPONSE_BYTES_MAX.max(floor) || self.repeated_bytes > REPEATED_BYTES_MAX.max(floor) {
-            return Err(ErrorCode::MarshallingError);
-        }
-        Ok(())
+        if self.limits.add(reading.options, bytes, is_repeated) { Ok(()) } else { Err(ErrorCode::MarshallingError) }
     }
 }
 

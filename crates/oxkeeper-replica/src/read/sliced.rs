@@ -8,6 +8,7 @@ use super::multi::MultiRead;
 use super::session::Ephemerals;
 use super::watches::Restore;
 use super::{ReadContext, ReadDone, ReadRequest, Reading, Refusal, write_refusal};
+use crate::keeper::{self, KeeperRead};
 use crate::state::{State, WatchAccess};
 use oxkeeper_proto::client::{PathWatchRequest, ReplyHeader};
 use oxkeeper_proto::jute::{Reader, Writer};
@@ -36,6 +37,7 @@ pub struct SlicedRead {
 enum Job {
     Children(Listing),
     Ephemerals(Ephemerals),
+    Keeper(keeper::Job),
     Multi(MultiRead),
     Watches(Restore),
 }
@@ -52,9 +54,23 @@ pub enum Slice {
 
 impl SlicedRead {
     pub fn begin(state: &State, context: ReadContext<impl WatchAccess>, request: ReadRequest) -> SlicedRead {
-        let (tree, mut first) = (&state.tree, Vec::new());
-        let reading = Reading::new(state, tree.current_view(), context);
+        let (reading, mut first) = (Reading::new(state, state.tree.current_view(), context), Vec::new());
         let job = Job::begin(&reading, request, &mut Writer::new(&mut first));
+        SlicedRead::new(state, request, job, first)
+    }
+
+    /// Begins a read for which [`KeeperRead::serve`] had no room.
+    pub fn begin_keeper(
+        state: &State,
+        context: ReadContext<impl WatchAccess>,
+        request: ReadRequest,
+        read: KeeperRead,
+    ) -> SlicedRead {
+        let reading = Reading::new(state, state.tree.current_view(), context);
+        SlicedRead::new(state, request, keeper::Job::begin(read, &reading, request.body).map(Job::Keeper), Vec::new())
+    }
+
+    fn new(State { tree }: &State, request: ReadRequest, job: Result<Job, Refusal>, first: Vec<u8>) -> SlicedRead {
         let ReadRequest { xid, op, body } = request;
         let (view, zxid, body) = (tree.view_id(), tree.last_processed(), body.to_vec());
         SlicedRead { view, zxid, xid, op, body, job, bytes: first.len(), chunks: vec![first] }
@@ -139,6 +155,7 @@ impl Job {
                 Ok(is_complete)
             }
             Job::Ephemerals(list) => Ok(list.advance(reading, w)),
+            Job::Keeper(job) => job.advance(reading, body, w),
             Job::Multi(multi) => {
                 let mut completed = Vec::new();
                 let is_complete = multi.advance(reading, body, w, &mut completed)?;

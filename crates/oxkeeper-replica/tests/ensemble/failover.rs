@@ -308,3 +308,42 @@ fn connections_close_if_the_hold_takes_too_much_memory() {
     [2, leader].into_iter().for_each(|id| c.kill(id));
     assert_eq!(close_reason(&mut c, 1, conn), DisconnectReason::Overflow);
 }
+
+fn create_if_not_exists(c: &mut Cluster, id: i64, conn: ConnId, xid: i32) {
+    let mut body = Vec::new();
+    let acl = Some(oxkeeper_types::acl::open_acl());
+    CreateRequest { path: "/new".into(), data: None, acl, flags: 0 }.write(&mut Writer::new(&mut body));
+    c.send(id, conn, xid, 14, |w| w.out.extend(oxkeeper_proto::client::keeper::envelope(502, &body)));
+}
+
+#[test]
+fn a_keeper_write_keeps_its_response_format_wherever_the_crash_falls() {
+    for events in 0..12 {
+        let (mut c, leader) = keeping(3, 0, |_, _| {});
+        let conn = c.client(1);
+        create_if_not_exists(&mut c, 1, conn, 1);
+        deliver(&mut c, events);
+        c.kill(leader);
+        c.run_until("the response", |c| !c.got(1, conn).is_empty());
+        let got = c.take(1, conn);
+        assert!(matches!(&got[..], [Got::Frame { error: 0, body, .. }] if body == b"\0\0\0\x04/new"), "{got:?}");
+    }
+}
+
+#[test]
+fn a_keeper_write_passes_only_between_servers_with_the_capability() {
+    let (mut c, _) = keeping(3, 0, |c, _| c.legacy = vec![3]);
+    let conn = c.client(1);
+    create_if_not_exists(&mut c, 1, conn, 1);
+    write(&mut c, 1, conn, 2);
+    assert_eq!(c.take(1, conn).first(), Some(&Got::Closed));
+    assert_eq!(writes(&mut c, 1), 0, "the later write must not overtake it");
+    assert!(!c.sent.iter().any(|(.., packet)| matches!(packet, Packet::Request { request, .. } if request.op == 14)));
+
+    // From a ZooKeeper follower, it can only be a client's imitation.
+    let (mut c, _) = keeping(3, 0, |c, _| c.legacy = vec![1]);
+    let conn = c.client(1);
+    create_if_not_exists(&mut c, 1, conn, 1);
+    c.run_until("the response", |c| !c.got(1, conn).is_empty());
+    assert!(matches!(c.take(1, conn)[..], [Got::Frame { error: -5, .. }]));
+}

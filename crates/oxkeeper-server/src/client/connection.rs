@@ -206,6 +206,7 @@ impl Connection {
         (self.work, self.interrupted) = (0, false);
         let done = self
             .absorb(port, drained)
+            .and_then(|()| self.check_keeper_support(port))
             .and_then(|()| self.take_pending(port, scratch, &mut out))
             .and_then(|()| self.read_and_take(port, scratch, &mut out));
         if let Err(end) = done {
@@ -284,7 +285,12 @@ impl Connection {
                     port.serving.identify(&self.link, session, self.protocol.ids());
                 }
                 Notice::Done => return Err(End::Quiet),
-                Notice::Close(reason) => return Err(close_text(port, reason)),
+                Notice::Close(reason) => {
+                    if reason == CloseReason::NotServing {
+                        self.check_keeper_support(port)?;
+                    }
+                    return Err(close_text(port, reason));
+                }
             }
         }
         Ok(())
@@ -395,7 +401,7 @@ impl Connection {
                     .pending
                     .first_chunk::<4>()
                     .is_some_and(|w| self.pending.len() >= 4 + i32::from_be_bytes(*w).max(0) as usize);
-                !whole && !port.serving.is_stopping()
+                !whole && self.protocol.oversized(&self.pending).is_none() && !port.serving.is_stopping()
             }
         }
     }

@@ -10,6 +10,7 @@ use crate::shared::server_state::LockedWatches;
 use crate::shared::views::ViewGuard;
 use crate::util::lock::lock;
 use oxkeeper_replica::State;
+use oxkeeper_replica::keeper::KeeperRead;
 use oxkeeper_replica::namespaces::Namespaces;
 use oxkeeper_replica::read::{ReadContext, ReadRequest, Slice, SlicedRead};
 use oxkeeper_replica::state::Caller;
@@ -69,7 +70,7 @@ impl Connection {
         port: &ClientPort,
         queue: &mut LargeReads,
         (state, reads): (&State, &mut Namespaces),
-        request: ReadRequest,
+        (request, keeper): (ReadRequest, Option<KeeperRead>),
     ) -> bool {
         let has_waited = matches!(self.large_read, LargeRead::Waiting);
         let is_queued = has_waited && queue.waiting.contains(&self.link.conn);
@@ -84,7 +85,10 @@ impl Connection {
             return false;
         }
         queue.is_running = true;
-        let read = self.with_read_context(port, reads, |context| SlicedRead::begin(state, context, request));
+        let read = self.with_read_context(port, reads, |context| match keeper {
+            Some(read) => SlicedRead::begin_keeper(state, context, request, read),
+            None => SlicedRead::begin(state, context, request),
+        });
         let now = port.serving.clock.micros();
         let times = (self.blocked_since.unwrap_or(now), now);
         self.large_read = LargeRead::Running(Box::new(Running { read, _view: port.views.pin(&state.tree), times }));

@@ -7,6 +7,7 @@ pub mod connection;
 mod descriptor_budget;
 mod host;
 pub mod io_thread;
+pub(crate) mod keeper;
 mod large_read;
 pub mod port;
 mod protocol;

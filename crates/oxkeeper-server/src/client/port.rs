@@ -2,6 +2,7 @@
 
 use super::admission::Admission;
 use super::descriptor_budget::DescriptorBudget;
+use super::keeper::KeeperSupport;
 use super::sasl::{ClientSasl, Workers};
 use super::throttle::Gate;
 use super::unread::Unread;
@@ -107,6 +108,7 @@ pub struct ClientPort {
     pub(crate) sasl_workers: Workers,
     pub throttle: Mutex<Gate>,
     pub(crate) path_stats: OnceLock<Arc<PathStats>>,
+    pub(crate) keeper: KeeperSupport,
     pub(crate) views: Views,
     /// The work that a connection may do before the others get their turn; see [`oxkeeper_replica::read`].
     pub(crate) turn_work_max: usize,
@@ -133,6 +135,7 @@ impl ClientPort {
         let gate = Gate::new(options.throttle, serving.started, serving.options.seed);
         ClientPort {
             descriptors: DescriptorBudget::new(serving.role() != Mode::Standalone),
+            keeper: KeeperSupport::new(serving.role() == Mode::Standalone),
             serving,
             core,
             metrics,

@@ -70,7 +70,7 @@ impl Connection {
         let now = to_millis(start);
         scratch.sampler.advance(start);
         let mut reading = Reading::default();
-        let (mut consumed, submitted_before) = (0, scratch.submitted.len());
+        let (mut consumed, submitted_before) = (self.protocol.keeper.discard(bytes.len()), scratch.submitted.len());
         let result = loop {
             if consumed == bytes.len() {
                 break Ok(());
@@ -87,6 +87,7 @@ impl Connection {
             };
             let done = match message {
                 Message::Request(request) => self.take_request(port, scratch, request, now, &mut reading, out),
+                Message::Oversized(frame) => Ok(self.refuse_oversized(port, &frame, out)),
                 Message::Connect(request) => self.take_handshake(port, scratch, request, now).map(|()| true),
                 Message::Command { word, mask } => return self.take_command(port, word, mask).map(|()| length),
                 Message::Interrupt => Err(End::Quiet),
@@ -174,6 +175,12 @@ impl Connection {
         let action = self.protocol.dispatch(&request, &port.serving.options.auth, out);
         match action.map_err(|error| self.reject(port, &error))? {
             Action::Read(op) => self.read(port, scratch, (op, request), reading, out),
+            Action::Submit(OpCode::Multi) => match self.protocol.keeper.multi_body(&request) {
+                Ok(body) => {
+                    self.submit(port, scratch, (OpCode::Multi, Request { body: &body, ..request }), now, reading, out)
+                }
+                Err(why) => Ok(self.refuse_malformed(port, &request, why, out)),
+            },
             Action::Submit(op) => {
                 if op == OpCode::Sync
                     && let Some(is_complete) = self.take_query(port, &request, out)
@@ -271,7 +278,7 @@ impl Connection {
         &mut self,
         port: &'s ClientPort,
         scratch: &mut Buffers,
-        (op, Request { xid, body, .. }): (OpCode, Request<'s>),
+        (op, Request { xid, body, op_number, .. }): (OpCode, Request<'s>),
         reading: &mut Reading<'s>,
         out: &mut Vec<u8>,
     ) -> Result<bool, End> {
@@ -281,12 +288,17 @@ impl Connection {
         let state = reading.state.as_ref().expect("taken above");
         let namespaces = reading.namespaces.get_or_insert_with(|| lock(&port.metrics.io[self.link.thread].reads));
         let (request, start) = (ReadRequest { xid, op, body }, out.len());
-        let served = match self.large_read {
-            LargeRead::Waiting => None,
+        let keeper = self.protocol.keeper.read(op_number, body);
+        let served = match (&self.large_read, keeper) {
+            (LargeRead::Waiting, _) => None,
+            (_, Some(read)) => {
+                self.with_read_context(port, namespaces, |context| read.serve(state, context, request, out))
+            }
+            _ if port.keeper.serves_flags(request) => Some((self.read_keeper_flags(port, state, request, out), 0)),
             _ => self.with_read_context(port, namespaces, |context| state.read_within(context, request, out)),
         };
         let Some((done, work)) = served else {
-            return Ok(self.begin_large_read(port, &mut scratch.large_reads, (state, namespaces), request));
+            return Ok(self.begin_large_read(port, &mut scratch.large_reads, (state, namespaces), (request, keeper)));
         };
         self.work += work;
         reading.tally.read(op, xid, body);
@@ -307,6 +319,8 @@ impl Connection {
         let ReadRequest { xid, op, body } = request;
         if let Some(why) = done.malformed {
             tracing::info!("session {}: {} cannot be decoded: {why}", self.protocol.session(), op.name());
+        } else if done.error == ErrorCode::BadArguments {
+            self.log_oversized_response(op);
         }
         self.link.figures.last_zxid.store(zxid.0, Relaxed);
         if let Some(stats) = port.path_stats.get() {

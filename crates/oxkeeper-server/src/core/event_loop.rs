@@ -342,7 +342,7 @@ impl<R: CoreReplica + 'static> EventLoop<R> {
     }
 
     fn deliver(&mut self) {
-        let EventLoop { effects: Effects { io: out, .. }, links, dirty, share, .. } = self;
+        let EventLoop { effects: Effects { io: out, signals, .. }, links, dirty, share, .. } = self;
         for delivery in &out.deliveries {
             let Some(link) = links.get(&delivery.conn) else {
                 let stale = delivery.is_reply && share.port.options.stale_by_connection;
@@ -372,6 +372,9 @@ impl<R: CoreReplica + 'static> EventLoop<R> {
             if newly || overflows {
                 dirty[link.thread].push(link.conn);
             }
+        }
+        if let Some(accepts_writes) = signals.keeper_writes.take() {
+            share.port.on_new_leader(accepts_writes);
         }
         for control in &out.controls {
             let (conn, notice) = match *control {

@@ -4,6 +4,7 @@ use crate::util::lock::lock;
 use oxkeeper_machine::sync::Mutex;
 use oxkeeper_machine::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use oxkeeper_machine::time::Duration;
+use oxkeeper_proto::client::keeper::open_envelope;
 use oxkeeper_types::{OpCode, SessionId, Xid};
 use std::fmt;
 use std::net::SocketAddr;
@@ -93,9 +94,11 @@ impl RequestLabel {
 
 pub(crate) fn path_of(op: OpCode, body: &[u8]) -> Option<&[u8]> {
     const MULTI_HEADER_BYTES: usize = 9;
+    let envelope = open_envelope(body).filter(|_| op == OpCode::Multi);
+    let (op, body) = envelope.map_or((Some(op), body), |(op, body)| (OpCode::from_number(op), body));
     let start = match op {
-        OpCode::Reconfig | OpCode::SetWatches | OpCode::SetWatches2 => return None,
-        OpCode::Multi | OpCode::MultiRead => MULTI_HEADER_BYTES,
+        Some(OpCode::Reconfig | OpCode::SetWatches | OpCode::SetWatches2) => return None,
+        Some(OpCode::Multi | OpCode::MultiRead) => MULTI_HEADER_BYTES,
         _ => 0,
     };
     let (length, rest) = body.get(start..)?.split_first_chunk()?;

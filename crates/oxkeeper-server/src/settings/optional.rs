@@ -1,4 +1,4 @@
-//! Turns on failover, proportional snapshots, local sessions, the session secret, path statistics and the message tracker.
+//! Turns on the features that the released settings structs have no field for.
 
 use crate::client::port::ClientPort;
 use crate::observability::path_stats::PathStats;
@@ -13,6 +13,7 @@ use std::io;
 #[derive(Clone, Debug, Default)]
 pub(crate) struct OptionalFeatures {
     keep_connections: bool,
+    keeper_extensions: bool,
     proportional_snapshots: bool,
     local_sessions: bool,
     session_upgrading: bool,
@@ -26,6 +27,7 @@ impl OptionalFeatures {
     pub fn from_config(config: &ServerConfig) -> io::Result<OptionalFeatures> {
         Ok(OptionalFeatures {
             keep_connections: config.keep_connections,
+            keeper_extensions: config.keeper_extensions,
             proportional_snapshots: config.proportional_snapshots,
             local_sessions: config.sessions.local_sessions && config.ensemble.is_some(),
             session_upgrading: config.sessions.local_session_upgrading,
@@ -45,6 +47,9 @@ impl OptionalFeatures {
 
     /// Must run before the ports accept connections.
     pub fn configure_ports(&self, clients: &ClientPort, peers: Option<&Arc<PeerShared>>) -> io::Result<()> {
+        if self.keeper_extensions {
+            clients.keeper.enable();
+        }
         if self.local_sessions {
             lock(&clients.throttle).throttle.set_local_session_weight(self.local_session_weight);
         }

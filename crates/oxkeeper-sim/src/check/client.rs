@@ -2,6 +2,7 @@
 //! after a sync.
 
 use super::Checks;
+use crate::keeper::KeeperRequest;
 use crate::workload::{Operation, Pending};
 use oxkeeper_client::core::call::Reply;
 use oxkeeper_proto::client::{MultiResult, read_multi_results};
@@ -26,6 +27,18 @@ impl fmt::Display for RequestLabel<'_> {
 impl Checks {
     /// Checks a response. `seen` is the latest zxid that the session saw before it.
     pub fn on_reply(&mut self, client: usize, session: SessionId, seen: Zxid, pending: &Pending, reply: &Reply) {
+        self.on_any_reply(client, session, seen, (pending, None), reply);
+    }
+
+    /// The same for a request that may use Keeper's extensions.
+    pub(crate) fn on_any_reply(
+        &mut self,
+        client: usize,
+        session: SessionId,
+        seen: Zxid,
+        (pending, keeper): (&Pending, Option<&KeeperRequest>),
+        reply: &Reply,
+    ) {
         let Reply { zxid, error, .. } = *reply;
         let label = RequestLabel { client, session, op: &pending.asked };
         if error == ErrorCode::SessionExpired.number() || error == ErrorCode::SessionMoved.number() {
@@ -57,7 +70,12 @@ impl Checks {
             }
             self.counts.linearizable_reads += u64::from(pending.synced_before > Zxid::ZERO && !self.has_foreign_led);
             self.read_max = self.read_max.max(self.last_txn(zxid));
-            self.on_read(&label, pending, reply);
+            if keeper.is_none() {
+                self.on_read(&label, pending, reply);
+            }
+        }
+        if let Some(request) = keeper {
+            self.on_keeper_reply(&label, request, reply);
         }
     }
 

@@ -8,6 +8,7 @@ mod sync;
 use super::stream::Stream;
 use super::{Core, End, Input, Output, PeerEvent, Release};
 use bytes::Bytes;
+use oxkeeper_proto::client::keeper::is_envelope;
 use oxkeeper_proto::quorum::{AckEpoch, Forwarded, LEARNER_PROTOCOL, LearnerInfo, Packet, Revalidate};
 use oxkeeper_proto::txn::{TxnEntry, TxnHeader};
 use oxkeeper_replica::pipeline::prep::{Prep, PrepRequest, Prepared};
@@ -396,6 +397,9 @@ impl Leader {
                 let timeout = body.first_chunk().map_or(0, |ms| i32::from_be_bytes(*ms));
                 self.tracker.track(session, Millis(i64::from(timeout)), Some(speaker), core.now.monotonic);
                 OpCode::CreateSession
+            }
+            Some(op) if is_envelope(op, body) => {
+                panic!("a ZooKeeper leader is sent a Keeper write of session {session}")
             }
             Some(op) if op.is_write() => op,
             _ => {

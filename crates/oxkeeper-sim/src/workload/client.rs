@@ -4,6 +4,7 @@ use super::contender::{Contender, Locks};
 use super::requests::{self, Operation};
 use crate::check::{ClientWatches, LOCK_DIR};
 use crate::clock::Clock;
+use crate::keeper::{self, KeeperRequest};
 use crate::members::Members;
 use crate::network::{ConnKey, Message};
 use crate::points;
@@ -12,6 +13,7 @@ use crate::swarm::RunOptions;
 use crate::trace::Actor;
 use crate::world::{ClientEvent, Event, World};
 use oxkeeper_client::core::call::{Reply, Request};
+use oxkeeper_client::core::keeper::{FLAGS_PATH, read_flags};
 use oxkeeper_client::core::session::{Event as SessionEvent, Outcome, Session, SessionOptions, SessionState, Ticket};
 use oxkeeper_proto::jute::Reader;
 use oxkeeper_types::{Millis, SessionId, Zxid};
@@ -59,6 +61,8 @@ pub struct Client {
     pub abandoned: Vec<SessionId>,
     random: Random,
     pending: BTreeMap<u64, Pending>,
+    /// The details of the pending requests that use Keeper's extensions.
+    keeper_requests: BTreeMap<u64, KeeperRequest>,
     next_ticket: u64,
     next_server: usize,
     /// The latest zxid in a response to this session.
@@ -100,6 +104,7 @@ impl Client {
             abandoned: Vec::new(),
             random,
             pending: BTreeMap::new(),
+            keeper_requests: BTreeMap::new(),
             next_ticket: 0,
             next_server,
             seen: Zxid::ZERO,
@@ -215,6 +220,10 @@ impl World {
         let room = self.options.pipeline.saturating_sub(client.pending.len());
         let wanted = 1 + client.random.index(self.options.pipeline);
         for _ in 0..room.min(wanted) {
+            // Every fourth client keeps to ZooKeeper's protocol.
+            if c % 4 != 3 && self.clients[c].random.chance(12) && self.submit_keeper(c) {
+                continue;
+            }
             let client = &mut self.clients[c];
             let number = client.next_ticket + 1;
             let watches = client.watches.len();
@@ -235,9 +244,38 @@ impl World {
         }
     }
 
+    /// Reads the connection's Keeper flags, or uses an extension that they allow. Returns whether it sent anything.
+    fn submit_keeper(&mut self, c: usize) -> bool {
+        let now = self.client_millis(c);
+        let client = &mut self.clients[c];
+        client.keeper_requests.retain(|number, _| client.pending.contains_key(number));
+        let (number, request) = if client.session.keeper_flags().is_none() {
+            let asked = Operation::Get { path: FLAGS_PATH.into(), watch: false };
+            (self.submit(c, asked, read_flags().request), KeeperRequest::Flags)
+        } else {
+            let (asked, request, extended) =
+                keeper::draw(&mut client.random, &self.check.model, client.watches.len() < 12);
+            if client.session.submit_extended(Ticket(client.next_ticket + 1), extended, now) != Ok(true) {
+                return false;
+            }
+            (self.record_pending(c, asked), request)
+        };
+        self.clients[c].keeper_requests.insert(number, request);
+        true
+    }
+
     /// Submits a request, and returns its ticket number.
     pub(super) fn submit(&mut self, c: usize, asked: Operation, request: Request) -> u64 {
-        let now = self.client_millis(c);
+        let (now, number) = (self.client_millis(c), self.record_pending(c, asked));
+        let client = &mut self.clients[c];
+        if client.session.submit(Ticket(number), request, now).is_err() {
+            client.pending.remove(&number);
+        }
+        number
+    }
+
+    /// Records a request under the next ticket number, and returns that.
+    fn record_pending(&mut self, c: usize, asked: Operation) -> u64 {
         let client = &mut self.clients[c];
         client.next_ticket += 1;
         let number = client.next_ticket;
@@ -252,9 +290,6 @@ impl World {
         self.trace
             .note(self.now, Actor::Client(c), "ask", &[number as i64], || format!("{number} {:?}", pending.asked));
         client.pending.insert(number, pending);
-        if client.session.submit(Ticket(number), request, now).is_err() {
-            client.pending.remove(&number);
-        }
         number
     }
 
@@ -345,13 +380,13 @@ impl World {
         if client.is_read_only {
             return self.check.on_read_only_reply(c, session, &pending, reply);
         }
-        let seen = client.seen;
+        let (seen, keeper) = (client.seen, client.keeper_requests.remove(&number));
         self.check.session_is_alive(session, client.session.timeout_ms(), pending.asked_at);
         let is_refused = error == oxkeeper_types::ErrorCode::NotReadOnly.number();
         if is_refused {
             self.check_refusal_for_space(c, &pending.asked);
         } else {
-            self.check.on_reply(c, session, seen, &pending, reply);
+            self.check.on_any_reply(c, session, seen, (&pending, keeper.as_ref()), reply);
         }
         let client = &mut self.clients[c];
         if zxid > client.seen {

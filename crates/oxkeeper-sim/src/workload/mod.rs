@@ -4,7 +4,7 @@ mod burst;
 mod client;
 mod contender;
 mod crowd;
-mod requests;
+pub(crate) mod requests;
 
 pub use burst::Burst;
 pub use client::{Client, Pending};

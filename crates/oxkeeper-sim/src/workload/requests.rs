@@ -103,13 +103,13 @@ pub fn members(r: &mut Random, machines: usize) -> (Operation, Request) {
     (Operation::Reconfig, request.request)
 }
 
-fn top(r: &mut Random) -> String {
+pub(crate) fn top(r: &mut Random) -> String {
     format!("/n{}", r.below(4))
 }
 fn child(r: &mut Random) -> String {
     format!("/n{}/c{}", r.below(4), r.below(4))
 }
-fn any(r: &mut Random) -> String {
+pub(crate) fn any(r: &mut Random) -> String {
     match r.below(4) {
         0 => top(r),
         1 | 2 => child(r),

@@ -58,7 +58,7 @@ impl Creation<'_> {
 }
 
 impl Prep {
-    pub(super) fn create(&mut self, cx: &Context<'_>, op: OpCode, r: CreateRequest<'_>) -> Result<Txn, ErrorCode> {
+    pub(crate) fn create(&mut self, cx: &Context<'_>, op: OpCode, r: CreateRequest<'_>) -> Result<Txn, ErrorCode> {
         let data = cx.share(r.data);
         self.create_node(cx, Creation { op, path: r.path, data, acl: r.acl, flags: r.flags, ttl_ms: None })
     }

@@ -96,7 +96,7 @@ impl Prepared {
 }
 
 /// State shared by all steps of preparing one request.
-struct Context<'a> {
+pub(crate) struct Context<'a> {
     tree: &'a Tree,
     options: &'a Options,
     request: &'a PrepRequest<'a>,
@@ -202,7 +202,7 @@ impl Prep {
             OpCode::DeleteContainer => self.delete_container(cx, PathRequest::read(&mut r).map_err(malformed)?)?,
             OpCode::SetData => self.set_data(cx, SetDataRequest::read(&mut r).map_err(malformed)?)?,
             OpCode::SetAcl => self.set_acl(cx, SetAclRequest::read(&mut r).map_err(malformed)?)?,
-            OpCode::Multi => return self.multi(cx, &mut r),
+            OpCode::Multi => return self.multi(cx),
             OpCode::Reconfig => {
                 ReconfigRequest::read(&mut r).map_err(malformed)?;
                 self.reconfigure(cx)?

@@ -1,8 +1,9 @@
 //! multi: several operations applied atomically as one transaction.
 
 use super::{Context, Prep, malformed};
-use oxkeeper_proto::client::{CreateRequest, CreateTtlRequest, MultiOp, read_multi};
-use oxkeeper_proto::jute::Reader;
+use crate::keeper;
+use oxkeeper_proto::client::keeper::Writes;
+use oxkeeper_proto::client::{CreateRequest, CreateTtlRequest, MultiOp};
 use oxkeeper_proto::txn::Txn;
 use oxkeeper_types::{CreateMode, ErrorCode, OpCode};
 
@@ -10,21 +11,14 @@ impl Prep {
     /// Each operation sees the effects of earlier ones. The first failure rolls them back; it is recorded with its own
     /// code, and later operations with `RuntimeInconsistency`. As in ZooKeeper, the earlier operations stay in the
     /// record, and apply reports 0 for them (CW188).
-    pub(super) fn multi(
-        &mut self,
-        cx: &Context<'_>,
-        r: &mut Reader<'_>,
-    ) -> Result<(Txn, Option<ErrorCode>), ErrorCode> {
-        let ops = read_multi(r).map_err(malformed)?;
-        // Reads belong in a multiRead. ZooKeeper has no specific error code for them here.
-        if ops.iter().any(MultiOp::is_read) {
-            return Err(ErrorCode::MarshallingError);
-        }
+    pub(super) fn multi(&mut self, cx: &Context<'_>) -> Result<(Txn, Option<ErrorCode>), ErrorCode> {
+        // A read counts as malformed too: ZooKeeper has no specific error code for it here.
+        let ops = Writes::of_multi(cx.request.body).map_err(malformed)?.parts;
         let count = ops.len();
         let mut txns = Vec::with_capacity(count);
         self.overlay.begin(cx.tree);
         for op in ops {
-            match self.part(cx, op) {
+            match keeper::prepare(self, cx, op) {
                 Ok(txn) => txns.push(txn),
                 // In ZooKeeper this is an exception that fails the whole request, not just this operation.
                 Err(ErrorCode::MarshallingError) => {
@@ -54,7 +48,7 @@ impl Prep {
         Ok((multi, None))
     }
 
-    fn part(&mut self, cx: &Context<'_>, op: MultiOp<'_>) -> Result<Txn, ErrorCode> {
+    pub(crate) fn part(&mut self, cx: &Context<'_>, op: MultiOp<'_>) -> Result<Txn, ErrorCode> {
         match op {
             MultiOp::Create { op, request } => self.create(cx, op, request),
             MultiOp::CreateTtl(request) => self.create_ttl_or_other(cx, request),

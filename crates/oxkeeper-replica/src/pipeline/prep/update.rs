@@ -7,7 +7,7 @@ use crate::auth::ValidAcl;
 use bytes::Bytes;
 use oxkeeper_proto::client::{CheckVersionRequest, DeleteRequest, PathRequest, SetAclRequest, SetDataRequest};
 use oxkeeper_proto::txn::Txn;
-use oxkeeper_types::{ErrorCode, OpCode, Owner, Perms, path};
+use oxkeeper_types::{ErrorCode, OpCode, Owner, Perms, Stat, path};
 
 fn parent_of_deletable(path: &str) -> Result<&str, ErrorCode> {
     if path::is_special(path) { Err(ErrorCode::BadArguments) } else { parent_of(path) }
@@ -122,6 +122,41 @@ impl Prep {
             state.acl = shared;
         });
         Ok(Txn::SetAcl { path: r.path.into_owned(), acl, version })
+    }
+
+    /// The stat that clients will see once the pending changes are applied. It first checks the session, the path, and
+    /// `perms` on the node if that exists.
+    pub(crate) fn pending_stat(
+        &self,
+        cx: &Context<'_>,
+        path: &str,
+        perms: Option<Perms>,
+    ) -> Result<Option<Stat>, ErrorCode> {
+        cx.request.session_check?;
+        check_path(path)?;
+        let lookup = self.overlay.find(cx.tree, path);
+        let Some(stat) = self.overlay.stat(&lookup) else { return Ok(None) };
+        if let Some(perms) = perms {
+            cx.check_allowed(self.overlay.acl(&lookup), perms)?;
+        }
+        let num_children = self.overlay.children(&lookup) as i32;
+        Ok(Some(Stat {
+            czxid: stat.czxid,
+            mzxid: stat.mzxid,
+            ctime: stat.ctime,
+            mtime: stat.mtime,
+            version: stat.version,
+            cversion: stat.cversion.wrapping_mul(2).wrapping_sub(num_children),
+            aversion: stat.aversion,
+            ephemeral_owner: if let Some(Owner::Session(session)) = self.overlay.owner(&lookup) {
+                session.0
+            } else {
+                0
+            },
+            data_length: self.overlay.data_length(&lookup) as i32,
+            num_children,
+            pzxid: stat.pzxid,
+        }))
     }
 
     /// Changes nothing. As in ZooKeeper, the transaction carries the incremented version.

@@ -12,6 +12,7 @@ mod identity;
 #[cfg(test)]
 mod tests;
 
+use super::keeper::{Dialect, Oversized};
 use crate::shared::connection::order::{Class, Order};
 pub(crate) use identity::Identity;
 pub(super) use identity::sasl_token;
@@ -19,7 +20,7 @@ use oxkeeper_proto::client::{ConnectRequest, ReplyHeader, RequestHeader};
 use oxkeeper_proto::frame::{self, FourLetterWord, Frame, TELNET_CLOSE};
 use oxkeeper_proto::jute::{DecodeError, Reader, Writer};
 use oxkeeper_replica::options::AuthOptions;
-use oxkeeper_replica::pipeline::route::{Route, route};
+use oxkeeper_replica::pipeline::route::Route;
 use oxkeeper_sasl::ServerStep;
 use oxkeeper_types::{ErrorCode, Id, Millis, OpCode, SessionId, Xid, Zxid};
 use std::net::IpAddr;
@@ -51,6 +52,8 @@ pub(super) enum Message<'a> {
     Interrupt,
     Connect(ConnectRequest),
     Request(Request<'a>),
+    /// Only on a connection that uses Keeper's extensions. Any other is closed.
+    Oversized(Oversized),
 }
 
 /// A request whose header has been decoded.
@@ -60,8 +63,8 @@ pub(super) struct Request<'a> {
     pub body: &'a [u8],
     /// The size of header and body.
     pub frame_bytes: usize,
-    op_number: i32,
-    route: Route,
+    pub op_number: i32,
+    pub route: Route,
 }
 
 /// What the connection must do with a request.
@@ -113,6 +116,7 @@ pub(super) struct Protocol {
     session: SessionId,
     identity: Identity,
     frame_bytes_max: usize,
+    pub keeper: Dialect,
 }
 
 impl Protocol {
@@ -123,6 +127,7 @@ impl Protocol {
             session: SessionId::NONE,
             identity: Identity::new(peer),
             frame_bytes_max,
+            keeper: Dialect::default(),
         }
     }
 
@@ -203,10 +208,14 @@ impl Protocol {
             Phase::Fresh => return self.decode_opening(input),
             Phase::Command | Phase::Handshaking | Phase::Closing => return Ok(None),
         }
+        if let Some(frame) = self.oversized(input) {
+            let length = frame.received;
+            return Ok(order.may_take(Class::Here, saturated).then_some((Message::Oversized(frame), length)));
+        }
         let Some((frame, length)) = self.frame(input)? else { return Ok(None) };
         let mut reader = Reader::new(frame, self.frame_bytes_max);
         let header = RequestHeader::read(&mut reader).map_err(|_| ProtocolError::MissingHeader(frame.len()))?;
-        let route = route(header.op);
+        let route = self.keeper.route(header.op);
         let class = if matches!(route, Route::Submit(_)) { Class::Core } else { Class::Here };
         if !order.may_take(class, saturated) {
             return Ok(None);
@@ -238,9 +247,16 @@ impl Protocol {
         Ok(Some((Message::Connect(request), length)))
     }
 
+    /// The first request of `input`, if it fails for its size without closing the connection.
+    #[inline]
+    pub fn oversized(&self, input: &[u8]) -> Option<Oversized> {
+        self.keeper.oversized(input, self.frame_bytes_max)
+    }
+
     #[inline]
     fn frame<'a>(&self, input: &'a [u8]) -> Result<Option<(&'a [u8], usize)>, ProtocolError> {
-        match frame::next(input, self.frame_bytes_max) {
+        // With Keeper's extensions, the limit depends on the request's type.
+        match frame::next(input, if self.keeper.is_active() { usize::MAX } else { self.frame_bytes_max }) {
             Frame::Whole { body, consumed } => Ok(Some((body, consumed))),
             Frame::Partial { .. } => Ok(None),
             Frame::BadLength(length) => Err(ProtocolError::FrameLength { length, max: self.frame_bytes_max }),

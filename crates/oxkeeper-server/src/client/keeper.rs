@@ -1,0 +1,232 @@
+//! ClickHouse Keeper's extensions on the client port: which connections may use them, and their limits.
+//!
+//! A connection speaks ZooKeeper's protocol until it reads the feature flags. [`oxkeeper_replica::keeper`] executes the
+//! requests.
+
+use super::connection::Connection;
+use super::port::ClientPort;
+use super::protocol::{Request, write_status};
+use super::requests::{End, is_held};
+use crate::observability::metrics::bump;
+use crate::util::lock::lock;
+use oxkeeper_machine::sync::atomic::AtomicBool;
+use oxkeeper_machine::sync::atomic::Ordering::{Acquire, Relaxed, Release};
+use oxkeeper_proto::client::keeper::{self, Extension, FLAGS_PATH, Flags, Writes};
+use oxkeeper_proto::client::{PathWatchRequest, ReplyHeader, RequestHeader};
+use oxkeeper_proto::frame;
+use oxkeeper_proto::jute::{DecodeError, Reader, Writer};
+use oxkeeper_replica::keeper::KeeperRead;
+use oxkeeper_replica::pipeline::route::{Route, route};
+use oxkeeper_replica::read::{ReadDone, ReadRequest};
+use oxkeeper_replica::{Mode, State};
+use oxkeeper_types::{ErrorCode, OpCode, Stat, Xid, Zxid};
+use std::borrow::Cow;
+
+/// The limit of a multiRead request, unless `jute.maxbuffer` is higher. ClickHouse does not split one, and it is never logged.
+const MULTI_READ_BYTES_MAX: usize = 16 << 20;
+
+/// What this server can offer.
+pub(crate) struct KeeperSupport {
+    /// `keeperExtensions`
+    is_enabled: AtomicBool,
+    /// The current leader, or the last one during an election, accepts the write extensions.
+    accepts_writes: AtomicBool,
+}
+
+impl KeeperSupport {
+    pub fn new(is_standalone: bool) -> KeeperSupport {
+        KeeperSupport { is_enabled: AtomicBool::new(false), accepts_writes: AtomicBool::new(is_standalone) }
+    }
+
+    pub fn enable(&self) {
+        self.is_enabled.store(true, Relaxed);
+    }
+
+    /// Whether the request reads the virtual node, which hides a stored one.
+    #[inline]
+    pub(super) fn serves_flags(&self, ReadRequest { op, body, .. }: ReadRequest) -> bool {
+        self.is_enabled.load(Relaxed)
+            && matches!(op, OpCode::GetData | OpCode::Exists)
+            && body.get(4..).is_some_and(|path| path.starts_with(FLAGS_PATH.as_bytes()))
+            && PathWatchRequest::read(&mut Reader::unbounded(body)).is_ok_and(|read| read.path == FLAGS_PATH)
+    }
+}
+
+impl ClientPort {
+    /// If the write extensions are lost, wakes all connections, so that those which rely on them close.
+    pub(crate) fn on_new_leader(&self, accepts_writes: bool) {
+        if self.keeper.accepts_writes.swap(accepts_writes, Release) && !accepts_writes {
+            let mut connections: Vec<_> = lock(&self.links).values().map(|link| (link.thread, link.conn)).collect();
+            connections.sort_unstable();
+            connections.into_iter().for_each(|(thread, conn)| self.io[thread].tell(&mut vec![conn]));
+        }
+    }
+}
+
+/// How one connection's protocol differs from ZooKeeper's. It does no I/O.
+#[derive(Default)]
+pub(super) struct Dialect {
+    /// What the client has been told.
+    flags: Flags,
+    /// The rest of an oversized request, which is dropped as it arrives.
+    bytes_to_discard: usize,
+}
+
+/// A request beyond its size limit.
+#[derive(Debug)]
+pub(super) struct Oversized {
+    header: RequestHeader,
+    bytes: usize,
+    bytes_max: usize,
+    /// How much of its frame has arrived, including the length.
+    pub received: usize,
+}
+
+impl Dialect {
+    #[inline]
+    pub fn is_active(&self) -> bool {
+        self.flags != Flags::NONE
+    }
+
+    /// An extension takes the route of its closest standard type, and counts as that in the metrics.
+    #[inline]
+    pub fn route(&self, op: i32) -> Route {
+        match route(op) {
+            Route::Refuse => match Extension::from_number(op).filter(|known| self.flags.contains(known.flag())) {
+                Some(extension) if extension.is_write() => Route::Submit(OpCode::Multi),
+                Some(_) => Route::Read(OpCode::GetChildren2),
+                None => Route::Refuse,
+            },
+            route => route,
+        }
+    }
+
+    #[inline]
+    pub fn read(&self, op: i32, body: &[u8]) -> Option<KeeperRead> {
+        if self.is_active() { KeeperRead::of(op, body) } else { None }
+    }
+
+    /// The body to submit for a request that is routed as a multi. One without extensions works under any leader.
+    pub fn multi_body<'a>(&self, request: &Request<'a>) -> Result<Cow<'a, [u8]>, DecodeError> {
+        let Request { op_number, body, .. } = *request;
+        if !self.is_active() {
+            return Ok(if keeper::open_envelope(body).is_some() { keeper::NOT_AN_ENVELOPE } else { body }.into());
+        }
+        let is_extended = Writes::of_client(op_number, body, self.flags)?.parts.iter().any(|p| p.extension().is_some());
+        Ok(if is_extended { keeper::envelope(op_number, body).into() } else { body.into() })
+    }
+
+    /// `None` until the request's header has arrived.
+    #[inline]
+    pub fn oversized(&self, input: &[u8], frame_bytes_max: usize) -> Option<Oversized> {
+        if !self.is_active() {
+            return None;
+        }
+        let r = &mut Reader::unbounded(input);
+        let (bytes, header) = (usize::try_from(r.int().ok()?).ok()?, RequestHeader::read(r).ok()?);
+        let is_multi_read = header.op == OpCode::MultiRead.number();
+        let bytes_max = frame_bytes_max.max(if is_multi_read { MULTI_READ_BYTES_MAX } else { 0 });
+        (bytes > bytes_max).then(|| Oversized { header, bytes, bytes_max, received: input.len().min(4 + bytes) })
+    }
+
+    /// Returns how many of the next `available` bytes belong to an oversized request.
+    #[inline]
+    pub fn discard(&mut self, available: usize) -> usize {
+        let discarded = self.bytes_to_discard.min(available);
+        self.bytes_to_discard -= discarded;
+        discarded
+    }
+}
+
+impl Connection {
+    /// Responds to exists or getData for the virtual node, whose watches never fire. getData activates the extensions.
+    #[cold]
+    pub(super) fn read_keeper_flags(
+        &mut self,
+        port: &ClientPort,
+        state: &State,
+        request: ReadRequest,
+        out: &mut Vec<u8>,
+    ) -> ReadDone {
+        let has_writes = port.keeper.accepts_writes.load(Acquire) && port.serving.role() != Mode::ReadOnly;
+        let flags = if has_writes { Flags::ALL } else { Flags::READS };
+        frame::append(out, |out| {
+            let w = &mut Writer::new(out);
+            ReplyHeader { xid: request.xid, zxid: state.tree.last_processed(), error: 0 }.write(w);
+            if request.op == OpCode::GetData {
+                w.buffer(Some(&flags.data()));
+                self.protocol.keeper.flags = self.protocol.keeper.flags.union(flags);
+            }
+            w.stat(&Stat { data_length: flags.data().len() as i32, ..Stat::default() });
+        });
+        ReadDone { error: ErrorCode::Ok, malformed: None }
+    }
+
+    /// Clients read the flags once per connection, so closing it is the only way to withdraw one.
+    #[inline]
+    pub(super) fn check_keeper_support(&self, port: &ClientPort) -> Result<(), End> {
+        if self.protocol.keeper.flags.contains(Flags::WRITES) && !port.keeper.accepts_writes.load(Acquire) {
+            let reason = "it uses Keeper's write extensions (keeperExtensions), which the new leader or observer master \
+                          lacks. Upgrade that server";
+            return Err(End::Because(reason.into()));
+        }
+        Ok(())
+    }
+
+    /// Returns false if the response must wait. ClickHouse would take `MarshallingError` for a lost session and retry.
+    #[cold]
+    pub(super) fn refuse_oversized(&mut self, port: &ClientPort, frame: &Oversized, out: &mut Vec<u8>) -> bool {
+        let Oversized { header: RequestHeader { xid, op }, bytes, bytes_max, received } = *frame;
+        if is_held(port) {
+            return false;
+        }
+        tracing::warn!(
+            "session {}: refused a request of type {op} with BadArguments: it has {bytes} bytes, and the limit is \
+             {bytes_max}. Send smaller batches, or raise jute.maxbuffer on all servers",
+            self.protocol.session()
+        );
+        self.protocol.keeper.bytes_to_discard = 4 + bytes - received;
+        bump(&port.metrics.io[self.link.thread].large_requests_rejected, 1);
+        self.refuse(port, (xid, op), ErrorCode::BadArguments, out);
+        true
+    }
+
+    /// Returns false if the response must wait.
+    #[cold]
+    pub(super) fn refuse_malformed(
+        &self,
+        port: &ClientPort,
+        request: &Request,
+        why: DecodeError,
+        out: &mut Vec<u8>,
+    ) -> bool {
+        if !self.may_respond_locally() {
+            return false;
+        }
+        let Request { xid, op_number, .. } = *request;
+        tracing::info!("session {}: a request of type {op_number} cannot be decoded: {why}", self.protocol.session());
+        self.refuse(port, (xid, op_number), ErrorCode::MarshallingError, out);
+        true
+    }
+
+    /// The response has no zxid, because the connection may not have sent the watch events up to the current one.
+    fn refuse(&self, port: &ClientPort, (xid, op): (Xid, i32), code: ErrorCode, out: &mut Vec<u8>) {
+        write_status(xid, Zxid::ZERO, code, out);
+        bump(&port.metrics.io[self.link.thread].packets_sent, 1);
+        bump(&self.link.figures.sent, 1);
+        self.link.figures.answers(op, xid.0);
+    }
+
+    /// For a read that failed with `BadArguments`, which has only one cause for these types.
+    #[cold]
+    pub(super) fn log_oversized_response(&self, op: OpCode) {
+        if matches!(op, OpCode::MultiRead | OpCode::GetChildren2) {
+            tracing::warn!(
+                "session {}: refused a {} with BadArguments: its response would exceed the size limit. Read fewer nodes \
+                 at once (in ClickHouse, lower max_block_size)",
+                self.protocol.session(),
+                if op == OpCode::MultiRead { "multiRead" } else { "list" }
+            );
+        }
+    }
+}

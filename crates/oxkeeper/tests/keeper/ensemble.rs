@@ -1,0 +1,90 @@
+//! Keeper's writes through a follower and an observer master, and a leader that lacks them.
+
+use super::wire::*;
+use super::{F220, ON};
+use crate::processes::*;
+use oxkeeper_types::ErrorCode;
+use std::io::{Read, Write};
+use std::net::{Shutdown, TcpListener, TcpStream};
+use std::sync::{Arc, Mutex};
+
+/// Relays a follower's links to its leader, which it can disguise as an older release.
+#[derive(Default)]
+struct Relay {
+    hides_support: bool,
+    links: Vec<TcpStream>,
+}
+
+fn relay(listener: &TcpListener, leader_port: u16, state: &Mutex<Relay>) {
+    let copy = |mut from: TcpStream, mut to: TcpStream| {
+        std::thread::spawn(move || drop((std::io::copy(&mut from, &mut to), to.shutdown(Shutdown::Both))));
+    };
+    for mut follower in listener.incoming().flatten() {
+        let Ok(mut leader) = TcpStream::connect(("127.0.0.1", leader_port)) else { continue };
+        copy(follower.try_clone().unwrap(), leader.try_clone().unwrap());
+        // LEADERINFO's type, zxid, data length and protocol version.
+        let mut info = [0; 20];
+        if leader.read_exact(&mut info).is_ok() {
+            let mut state = state.lock().unwrap();
+            info[19] &= if state.hides_support { !0x20 } else { 0xff };
+            drop(follower.write_all(&info));
+            state.links.push(follower.try_clone().unwrap());
+            copy(leader, follower);
+        } else {
+            drop(follower.shutdown(Shutdown::Both));
+        }
+    }
+}
+
+#[test]
+fn learners_offer_writes_only_while_their_leader_accepts_them() {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let (relay_port, master_port) = (listener.local_addr().unwrap().port(), free_ports(1)[0]);
+    let mut trio = Trio::new("keeper-ensemble", |id, mut text, trio| {
+        if id == 1 {
+            text = text.replace(&format!(":{}:", trio.peer_port(2, false)), &format!(":{relay_port}:"));
+        }
+        let text = text.replace(&trio.member(3), &format!("{}:observer", trio.member(3)));
+        // The leader needs no key. The long tick keeps connections open through an election on a slow machine.
+        let key = if id == 2 { "" } else { ON };
+        let text = text.replace("tickTime=2000", "tickTime=30000");
+        format!(
+            "{text}observerMasterPort={master_port}\nlocalSessionsEnabled=true\nlocalSessionsUpgradingEnabled=true\n{key}\n"
+        )
+    });
+    let (state, leader_port) = (Arc::new(Mutex::new(Relay::default())), trio.peer_port(2, false));
+    let shared = state.clone();
+    std::thread::spawn(move || relay(&listener, leader_port, &shared));
+    (1..=2).for_each(|id| trio.start_again(id));
+    assert_eq!(trio.wait_for_leader(2).0, 2);
+    trio.start_again(3);
+    eventually("the observer serves", || trio.mode(3).is_some());
+
+    let mut clients = [1, 3].map(|id| Wire::keeper(trio.port(id), F220));
+    for (client, path) in clients.iter_mut().zip(["/follower", "/observer"]) {
+        // An ephemeral node upgrades the local session.
+        assert_eq!(client.ok(create_if_not_exists(path, b"", 1)), sized(path));
+        assert_eq!(client.status(check_not_exists(path, -1)), ErrorCode::NodeExists);
+        let stat = client.stat(path);
+        let results = client.ok(multi(MULTI, [check_stat(path, 0, stat), create_if_not_exists(path, b"", 0)]));
+        assert_eq!(results, parts([part(504, 0, &[]), part(502, 0, &sized(path))]));
+    }
+    let mut ordinary = Wire::plain(trio.port(1));
+    ordinary.ok(create("/ordinary", b"", 1));
+
+    let mut relay = state.lock().unwrap();
+    relay.hides_support = true;
+    relay.links.drain(..).for_each(|link| drop(link.shutdown(Shutdown::Both)));
+    drop(relay);
+    for (client, id) in clients.iter_mut().zip([1, 3]) {
+        assert!(client.is_closed());
+        eventually("the reason is logged", || trio.log(id).contains("which the new leader or observer master lacks"));
+        eventually("it serves", || trio.mode(id).is_some());
+        let mut client = Wire::keeper(trio.port(id), [0xc0, 0x20]);
+        client.ok(op(506, "/", &[0, EPHEMERAL, 1, 1]));
+        assert_eq!(client.ok(multi(MULTI, [op(13, "/", &int(-1))])), parts([part(13, 0, &[])]));
+        assert_eq!(client.status(multi(MULTI, [check_not_exists("/x", -1)])), ErrorCode::MarshallingError);
+        assert_eq!(client.status(check_not_exists("/x", -1)), ErrorCode::Unimplemented);
+    }
+    ordinary.ok(create("/still-connected", b"", 0));
+}

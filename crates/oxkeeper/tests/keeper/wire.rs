@@ -1,0 +1,171 @@
+//! A client that sends raw frames. It encodes Keeper's requests itself, so that it shares no mistake with the server.
+
+use crate::processes::PATIENCE;
+use oxkeeper_proto::jute::{Reader, Writer, read_stat};
+use oxkeeper_types::{ErrorCode, Stat, Zxid};
+use std::io::{ErrorKind, Read, Write};
+use std::net::TcpStream;
+
+pub const FLAGS: &str = "/keeper/feature_flags";
+pub const ALL: u8 = 0;
+pub const PERSISTENT: u8 = 1;
+pub const EPHEMERAL: u8 = 2;
+pub const MULTI: i32 = 14;
+pub const MULTI_READ: i32 = 22;
+/// Matches every stat.
+pub const ANY: Stat = Stat {
+    czxid: Zxid(-1),
+    mzxid: Zxid(-1),
+    ctime: -1,
+    mtime: -1,
+    version: -1,
+    cversion: -1,
+    aversion: -1,
+    ephemeral_owner: -1,
+    data_length: -1,
+    num_children: -1,
+    pzxid: Zxid(-1),
+};
+
+/// A request's type and body.
+pub type Op = (i32, Vec<u8>);
+
+pub fn int(value: i32) -> Vec<u8> {
+    value.to_be_bytes().to_vec()
+}
+
+pub fn sized(bytes: impl AsRef<[u8]>) -> Vec<u8> {
+    [&int(bytes.as_ref().len() as i32), bytes.as_ref()].concat()
+}
+
+pub fn stat_bytes(stat: &Stat) -> Vec<u8> {
+    let mut bytes = Vec::new();
+    Writer::new(&mut bytes).stat(stat);
+    bytes
+}
+
+pub fn op(code: i32, path: &str, rest: &[u8]) -> Op {
+    (code, [&sized(path), rest].concat())
+}
+
+/// A create of type `code` that grants everyone `perms`.
+pub fn create_as(code: i32, path: &str, data: &[u8], perms: i32, flags: i32) -> Op {
+    op(code, path, &[sized(data), int(1), int(perms), sized("world"), sized("anyone"), int(flags)].concat())
+}
+
+pub fn create(path: &str, data: &[u8], flags: i32) -> Op {
+    create_as(1, path, data, 31, flags)
+}
+
+pub fn create_if_not_exists(path: &str, data: &[u8], flags: i32) -> Op {
+    create_as(502, path, data, 31, flags)
+}
+
+pub fn get(path: &str) -> Op {
+    op(4, path, &[0])
+}
+
+pub fn check_not_exists(path: &str, version: i32) -> Op {
+    op(501, path, &int(version))
+}
+
+pub fn check_stat(path: &str, version: i32, stat: Stat) -> Op {
+    op(504, path, &[int(version), stat_bytes(&stat)].concat())
+}
+
+pub fn part(code: i32, error: i32, body: &[u8]) -> Vec<u8> {
+    [&int(code), &[0][..], &int(error), body].concat()
+}
+
+pub fn parts(parts: impl IntoIterator<Item = Vec<u8>>) -> Vec<u8> {
+    parts.into_iter().flatten().chain([int(-1), vec![1], int(-1)].concat()).collect()
+}
+
+pub fn multi(code: i32, ops: impl IntoIterator<Item = Op>) -> Op {
+    (code, parts(ops.into_iter().map(|(code, body)| part(code, -1, &body))))
+}
+
+/// The results of a failed multi.
+pub fn failure(codes: &[ErrorCode]) -> Vec<u8> {
+    parts(codes.iter().map(|code| part(-1, code.number(), &int(code.number()))))
+}
+
+#[derive(Debug)]
+pub struct Reply {
+    pub xid: i32,
+    pub zxid: Zxid,
+    pub error: ErrorCode,
+    pub body: Vec<u8>,
+}
+
+pub struct Wire {
+    pub socket: TcpStream,
+}
+
+impl Wire {
+    pub fn plain(port: u16) -> Wire {
+        let mut wire = Wire { socket: TcpStream::connect(("127.0.0.1", port)).unwrap() };
+        wire.socket.set_read_timeout(Some(PATIENCE)).unwrap();
+        wire.socket.set_nodelay(true).unwrap();
+        wire.socket.write_all(&sized([vec![0; 12], int(600_000), vec![0; 8], sized([0; 16])].concat())).unwrap();
+        wire.frame();
+        wire
+    }
+
+    /// A connection that has read the flags, which must be these.
+    pub fn keeper(port: u16, flags: [u8; 2]) -> Wire {
+        let mut wire = Wire::plain(port);
+        assert_eq!(wire.ok(get(FLAGS))[..6], sized(flags));
+        wire
+    }
+
+    /// Sends the requests at once. Their xids count from 1.
+    pub fn send(&mut self, ops: impl IntoIterator<Item = Op>) {
+        let frames =
+            ops.into_iter().zip(1..).flat_map(|((code, body), xid)| sized([int(xid), int(code), body].concat()));
+        self.socket.write_all(&frames.collect::<Vec<_>>()).unwrap();
+    }
+
+    fn frame(&mut self) -> Vec<u8> {
+        let mut length = [0; 4];
+        self.socket.read_exact(&mut length).unwrap();
+        let mut frame = vec![0; u32::from_be_bytes(length) as usize];
+        self.socket.read_exact(&mut frame).unwrap();
+        frame
+    }
+
+    pub fn receive(&mut self) -> Reply {
+        let frame = self.frame();
+        let r = &mut Reader::unbounded(&frame);
+        let (xid, zxid, error) = (r.int().unwrap(), Zxid(r.long().unwrap()), r.int().unwrap());
+        Reply { xid, zxid, error: ErrorCode::from_number(error).unwrap(), body: r.remaining().to_vec() }
+    }
+
+    pub fn call(&mut self, op: Op) -> Reply {
+        self.send([op]);
+        self.receive()
+    }
+
+    #[track_caller]
+    pub fn ok(&mut self, op: Op) -> Vec<u8> {
+        let reply = self.call(op);
+        assert_eq!((reply.xid, reply.error), (1, ErrorCode::Ok));
+        reply.body
+    }
+
+    /// The code of a response without a body.
+    #[track_caller]
+    pub fn status(&mut self, op: Op) -> ErrorCode {
+        let reply = self.call(op);
+        assert_eq!((reply.xid, &reply.body[..]), (1, &[][..]));
+        reply.error
+    }
+
+    pub fn stat(&mut self, path: &str) -> Stat {
+        read_stat(&mut Reader::unbounded(&self.ok(op(3, path, &[0])))).unwrap()
+    }
+
+    pub fn is_closed(&mut self) -> bool {
+        self.socket.read(&mut [0]).map_or_else(|error| error.kind() == ErrorKind::ConnectionReset, |read| read == 0)
+    }
+}
