@@ -271,6 +271,8 @@ fn malformed_and_oversized_requests_fail_alone_and_in_order() {
     assert_logged(&server, "unknown list filter 3 at byte 6");
     assert_logged(&server, "its response would exceed the size limit");
 
+    assert!(ask(server.port, "mntr").contains("zk_large_requests_rejected\t2\n"));
+
     let before = server.status("VmHWM:");
     assert_eq!(client.status((5, vec![0; 128 << 20])), BadArguments);
     assert_ne!(client.stat("/a").czxid, Zxid::ZERO);

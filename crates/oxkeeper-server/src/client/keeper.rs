@@ -6,7 +6,7 @@
 use super::connection::Connection;
 use super::port::ClientPort;
 use super::protocol::{Request, write_status};
-use super::requests::{End, is_held};
+use super::requests::End;
 use crate::observability::metrics::bump;
 use crate::util::lock::lock;
 use oxkeeper_machine::sync::atomic::AtomicBool;
@@ -173,13 +173,10 @@ impl Connection {
         Ok(())
     }
 
-    /// Returns false if the response must wait. ClickHouse would take `MarshallingError` for a lost session and retry.
+    /// ClickHouse would take `MarshallingError` for a lost session and retry.
     #[cold]
-    pub(super) fn refuse_oversized(&mut self, port: &ClientPort, frame: &Oversized, out: &mut Vec<u8>) -> bool {
+    pub(super) fn refuse_oversized(&mut self, port: &ClientPort, frame: &Oversized, out: &mut Vec<u8>) {
         let Oversized { header: RequestHeader { xid, op }, bytes, bytes_max, received } = *frame;
-        if is_held(port) {
-            return false;
-        }
         tracing::warn!(
             "session {}: refused a request of type {op} with BadArguments: it has {bytes} bytes, and the limit is \
              {bytes_max}. Send smaller batches, or raise jute.maxbuffer on all servers",
@@ -188,7 +185,6 @@ impl Connection {
         self.protocol.keeper.bytes_to_discard = 4 + bytes - received;
         bump(&port.metrics.io[self.link.thread].large_requests_rejected, 1);
         self.refuse(port, (xid, op), ErrorCode::BadArguments, out);
-        true
     }
 
     /// Returns false if the response must wait.

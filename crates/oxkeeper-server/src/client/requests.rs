@@ -87,7 +87,11 @@ impl Connection {
             };
             let done = match message {
                 Message::Request(request) => self.take_request(port, scratch, request, now, &mut reading, out),
-                Message::Oversized(frame) => Ok(self.refuse_oversized(port, &frame, out)),
+                Message::Oversized(_) if !self.admit(port, scratch) => Ok(false),
+                Message::Oversized(frame) => {
+                    self.refuse_oversized(port, &frame, out);
+                    Ok(true)
+                }
                 Message::Connect(request) => self.take_handshake(port, scratch, request, now).map(|()| true),
                 Message::Command { word, mask } => return self.take_command(port, word, mask).map(|()| length),
                 Message::Interrupt => Err(End::Quiet),
@@ -155,6 +159,18 @@ impl Connection {
         Ok(())
     }
 
+    /// Counts a request as activity of the session. Returns false if it must wait for a leader.
+    #[inline]
+    fn admit(&mut self, port: &ClientPort, scratch: &mut Buffers) -> bool {
+        if is_held(port) {
+            return false;
+        }
+        if !std::mem::replace(&mut self.touched, true) {
+            scratch.touched.push(self.protocol.session());
+        }
+        true
+    }
+
     /// Processes one request. Returns false if it must wait.
     fn take_request<'s>(
         &mut self,
@@ -165,12 +181,8 @@ impl Connection {
         reading: &mut Reading<'s>,
         out: &mut Vec<u8>,
     ) -> Result<bool, End> {
-        if is_held(port) {
+        if !self.admit(port, scratch) {
             return Ok(false);
-        }
-        if !self.touched {
-            self.touched = true;
-            scratch.touched.push(self.protocol.session());
         }
         let action = self.protocol.dispatch(&request, &port.serving.options.auth, out);
         match action.map_err(|error| self.reject(port, &error))? {

@@ -141,6 +141,14 @@ mod tests {
     }
 
     #[test]
+    fn an_envelope_has_the_path_of_its_request() {
+        use oxkeeper_proto::client::keeper::envelope;
+        let (lone, multi) =
+            (envelope(502, b"\0\0\0\x02/a"), envelope(14, b"\0\0\x01\xf6\0\xff\xff\xff\xff\0\0\0\x02/a"));
+        assert_eq!([&lone, &multi].map(|body| path_of(OpCode::Multi, body)), [Some(&b"/a"[..]); 2]);
+    }
+
+    #[test]
     fn a_line_has_the_escaped_path_and_each_stage_but_no_data() {
         assert_eq!(
             line(OpCode::SetData, b"\0\0\0\x04/a\n\"\0\0\0\x06secret"),

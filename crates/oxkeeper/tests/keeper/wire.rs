@@ -78,7 +78,7 @@ pub fn part(code: i32, error: i32, body: &[u8]) -> Vec<u8> {
 }
 
 pub fn parts(parts: impl IntoIterator<Item = Vec<u8>>) -> Vec<u8> {
-    parts.into_iter().flatten().chain([int(-1), vec![1], int(-1)].concat()).collect()
+    parts.into_iter().chain([int(-1), vec![1], int(-1)]).collect::<Vec<_>>().concat()
 }
 
 pub fn multi(code: i32, ops: impl IntoIterator<Item = Op>) -> Op {
@@ -121,9 +121,8 @@ impl Wire {
 
     /// Sends the requests at once. Their xids count from 1.
     pub fn send(&mut self, ops: impl IntoIterator<Item = Op>) {
-        let frames =
-            ops.into_iter().zip(1..).flat_map(|((code, body), xid)| sized([int(xid), int(code), body].concat()));
-        self.socket.write_all(&frames.collect::<Vec<_>>()).unwrap();
+        let frames = ops.into_iter().zip(1..).map(|((code, body), xid)| sized([int(xid), int(code), body].concat()));
+        self.socket.write_all(&frames.collect::<Vec<_>>().concat()).unwrap();
     }
 
     fn frame(&mut self) -> Vec<u8> {

@@ -1,0 +1,198 @@
+"""Tests keeperExtensions with ClickHouse's own client, and in ensembles with ZooKeeper.
+
+    OXKEEPER_BIN=target/release/oxkeeper tests/clickhouse/python tests/clickhouse/scenarios.py [FILTER...]
+"""
+
+import os
+import signal
+import struct
+import sys
+import traceback
+from collections.abc import Callable
+from pathlib import Path
+
+sys.path.insert(0, str(Path(__file__).resolve().parents[2] / "bench"))
+import wire
+from clickhouse import Query, clickhouse, fill, requests, scan
+from launcher import QUICK_JVM, Scope, Server, command, start_all
+
+CHECK_NOT_EXISTS, CREATE_IF_NOT_EXISTS, CHECK_STAT, SYNC = 501, 502, 504, 9
+ANY_VERSION = struct.pack(">i", -1)
+
+
+def equal(actual: object, expected: object) -> None:
+    assert actual == expected, f"expected {expected!r}, got {actual!r}"
+
+
+def start(scope: Scope, layout: str) -> list[Server]:
+    """One letter per server: `o` for Oxkeeper, `j` for ZooKeeper. The last one leads."""
+    programs = [command("3.9.5" if kind == "j" else os.environ["OXKEEPER_BIN"]) for kind in layout]
+    servers = [Server(scope, program=program, myid=n + 1) for n, program in enumerate(programs)]
+    members = [server.member() for server in servers if len(servers) > 1]
+    for server in servers:
+        # The long tick keeps connections open through an election on a slow machine.
+        server.configure("keeperExtensions=true\ntickTime=10000\npreAllocSize=1024\nadmin.enableServer=false", *members)
+    start_all(servers[-2:])
+    start_all(servers[:-2])
+    return servers
+
+
+def connect(server: Server, flags: str) -> wire.Client:
+    client = wire.Client(server.port)
+    equal(client.call(wire.get_data("/keeper/feature_flags"))[4:6].hex(), flags)
+    return client
+
+
+def synced(server: Server) -> wire.Client:
+    client = wire.Client(server.port)
+    client.call(wire.operation(SYNC, "/"))
+    return client
+
+
+def children(client: wire.Client, path: str) -> list[str]:
+    body, names = bytes(client.call(wire.get_children(path)))[4:], []
+    while body:
+        end = 4 + int.from_bytes(body[:4], "big")
+        names.append(body[4:end].decode())
+        body = body[end:]
+    return sorted(names)
+
+
+def dump(client: wire.Client, path: str = "") -> dict[str, bytes]:
+    """The data and stat of every node that clients have created."""
+    nodes = {}
+    for child in (f"{path}/{name}" for name in children(client, path or "/") if name != "zookeeper"):
+        nodes |= {child: bytes(client.call(wire.get_data(child))), **dump(client, child)}
+    return nodes
+
+
+def create_and_drop_replicas(query: Query, server: Server) -> None:
+    for name in "ab":
+        query(f"CREATE TABLE {name} (n UInt64) ENGINE = ReplicatedMergeTree('/tables/t', '{name}') ORDER BY n")
+    equal(children(synced(server), "/tables/t/replicas"), ["a", "b"])
+    for name in "ab":
+        query(f"DROP TABLE {name} SYNC")
+    equal(children(synced(server), "/tables"), [])
+
+
+def replay_inserts(client: wire.Client) -> None:
+    """The multi with which a replicated insert claims a block number unless the block is a duplicate."""
+
+    def results(*parts: tuple[int, int, bytes]) -> bytes:
+        encoded = b"".join(struct.pack(">i?i", kind, False, error) + body for kind, error, body in parts)
+        return encoded + struct.pack(">i?i", -1, True, -1)
+
+    for path in ("/t", "/t", "/t/blocks", "/t/numbers"):
+        equal(bytes(client.call((CREATE_IF_NOT_EXISTS, wire.create(path)[1]))), wire.sized(path.encode()))
+    insert = wire.multi(
+        wire.MULTI,
+        [
+            wire.operation(CHECK_NOT_EXISTS, "/t/blocks/hash", ANY_VERSION),
+            wire.operation(wire.CREATE, "/t/numbers/block-", wire.sized(b"") + wire.OPEN_ACL + struct.pack(">i", 2)),
+            wire.create("/t/blocks/hash", b"all_0_0_0"),
+        ],
+    )
+    created = [(wire.CREATE, 0, wire.sized(path)) for path in (b"/t/numbers/block-0000000000", b"/t/blocks/hash")]
+    equal(bytes(client.call(insert)), results((CHECK_NOT_EXISTS, 0, b""), *created))
+    equal(bytes(client.call(insert)), results(*((-1, code, struct.pack(">i", code)) for code in (-110, -2, -2))))
+    stat = bytes(client.call(wire.get_data("/t/blocks")))[-68:]
+    client.call(wire.operation(CHECK_STAT, "/t/blocks", ANY_VERSION + stat))
+    client.call(wire.operation(CHECK_NOT_EXISTS, "/no/such/parent", ANY_VERSION))
+
+
+def test_keeper_map(scope: Scope) -> None:
+    servers = start(scope, "o")
+    query = clickhouse(scope, servers)
+    fill(query, "map", 50_000)
+    before = requests(servers)
+    scan(query, "map", 50_000)
+    count = requests(servers) - before
+    assert count < 50, f"the scan took {count} requests"
+    equal(query("SELECT value FROM map WHERE key IN (7, 50000)"), "7")
+    equal(query("SELECT count() FROM map WHERE key = 50000"), "0")
+    query("INSERT INTO map VALUES (7, 'seven'), (50000, 'new')")
+    equal(query("SELECT value FROM map WHERE key IN (7, 50000) ORDER BY key"), "seven\nnew")
+
+
+def test_oversized_insert_fails_once_and_keeps_the_session(scope: Scope) -> None:
+    [server] = start(scope, "o")
+    query = clickhouse(scope, [server])
+    fill(query, "map", 10)
+    try:
+        query("INSERT INTO map SELECT number, toString(number) FROM numbers(50000)")
+    except RuntimeError as error:
+        assert "Bad arguments" in str(error), error
+    else:
+        raise AssertionError("the insert exceeds jute.maxbuffer")
+    scan(query, "map", 10)
+    log = server.log.read_text()
+    equal(log.count("raise jute.maxbuffer"), 1)
+    assert "closed the connection" not in log and "zk_global_sessions\t1\n" in server.query("mntr")
+
+
+def test_replicated_tables(scope: Scope) -> None:
+    servers = start(scope, "ooo")
+    create_and_drop_replicas(clickhouse(scope, servers[:1]), servers[0])
+
+
+def test_leader_kill(scope: Scope) -> None:
+    *followers, leader = start(scope, "ooo")
+    query = clickhouse(scope, followers[:1])
+    fill(query, "map", 1000)
+    leader.stop()
+    query("INSERT INTO map SELECT number, toString(number) FROM numbers(1000, 1000)")
+    scan(query, "map", 2000)
+    assert "closed the connection" not in followers[0].log.read_text(), "ClickHouse lost its session"
+    create_and_drop_replicas(query, followers[1])
+
+
+def test_zookeeper_follows_and_then_leads(scope: Scope) -> None:
+    ours, java, leader = start(scope, "ojo")
+    client = connect(ours, "f220")
+    replay_inserts(client)
+    query = clickhouse(scope, [ours])
+    fill(query, "map", 100)
+    equal(dump(synced(java)), dump(synced(leader)))
+    assert "zk_digest_mismatches_count\t0\n" in java.query("mntr")
+
+    # ZooKeeper wins the election with the higher ID, now that it has every transaction.
+    leader.stop()
+    java.wait(expected="Mode: leader")
+    ours.wait()
+    equal(client.socket.recv(1), b"")
+    connect(ours, "c020")
+    query("INSERT INTO map SELECT number, toString(number) FROM numbers(100, 100)")
+    scan(query, "map", 200)
+    create_and_drop_replicas(query, java)
+
+
+def test_zookeeper_reads_the_files(scope: Scope) -> None:
+    [server] = start(scope, "o")
+    replay_inserts(connect(server, "f220"))
+    expected = dump(synced(server))
+    server.stop()
+    server.start([*command("3.9.5"), server.config])
+    server.wait()
+    equal(dump(synced(server)), expected)
+    assert "zk_digest_mismatches_count\t0\n" in server.query("mntr")
+
+
+def passes(name: str, test: Callable[[Scope], None]) -> bool:
+    with Scope("clickhouse") as scope:
+        try:
+            test(scope)
+        except Exception as error:  # noqa: BLE001 - any error fails the test
+            traceback.print_exc()
+            scope.print_logs()
+            print(f"FAIL clickhouse {name}: {error!r}", flush=True)
+            return False
+    print(f"ok clickhouse {name}", flush=True)
+    return True
+
+
+if __name__ == "__main__":
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))
+    os.environ["SERVER_JVMFLAGS"] = QUICK_JVM
+    tests = {name.removeprefix("test_"): test for name, test in list(globals().items()) if name.startswith("test_")}
+    outcomes = [passes(name, test) for name, test in tests.items() if any(word in name for word in sys.argv[1:] or [""])]
+    sys.exit(not all(outcomes))
