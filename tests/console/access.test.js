@@ -367,6 +367,12 @@ test("an ACL is validated, reviewed and saved with a version check", async () =>
   await put(409, acl);
 });
 
+/** Polls a scan of the logs until it has a result. */
+async function finished(target, options) {
+  const report = await call(`GET ${target}`, options);
+  return report.scan ? finished(`incident/changes?scan=${report.scan}`, options) : report;
+}
+
 /** Sends requests until the subtree is gone or one reports an error. */
 async function deleteSubtree(path, options) {
   const { czxid } = await call(`GET node?path=${path}`, options);
@@ -395,6 +401,8 @@ test("a subtree is deleted in requests that fit jute.maxbuffer", async () => {
     for (const method of ["GET", "DELETE"]) await expectStatus(400, `${method} subtree?path=${path}`, { to });
   assert.deepEqual(await deleteSubtree("/old", { to }), [nodes, 0, null]);
   assert.deepEqual(await listAll("/", "name", { to }), ["older", "zookeeper"]);
+  const { operation, address } = (await finished(`incident/changes?path=/old`, { to })).rows.at(-1);
+  assert.deepEqual([operation, address], ["delete", "127.0.0.1"]);
 });
 
 test("a deletion obeys ACLs, and says what remains", async () => {

@@ -242,7 +242,7 @@ fullTest("activity names the busiest client and subtree", async () => {
   await see("The request failed");
 });
 
-test("a lock shows its holder and waiters, and passes on when the holder's session is ended", async () => {
+fullTest("a lock shows its holder and waiters, and passes on when the holder's session is ended", async () => {
   const [holder, waiter] = await Promise.all(servers.slice(0, 2).map((server) => openClient(server, "app")));
   await holder.createEphemeral("/services/checkout/locks/lock-0000000000");
   await waiter.createEphemeral("/services/checkout/locks/lock-0000000001");

@@ -17,6 +17,7 @@ mod file_tools;
 mod full_disks;
 mod help;
 mod incidents;
+mod keeper;
 mod kept_nodes;
 mod linearizable;
 mod local_sessions;

@@ -178,7 +178,7 @@ fn describe(
             // Without a known ACL, only a reader who passes every ACL sees the change.
             let passes_all = || access.allows(&[Acl::new(Perms(0), oxkeeper_types::Id::anyone())], Perms::READ);
             let is_listed = ancestors(path, top).all(|above| is_readable(nodes.nodes.get(above)));
-            if !(is_listed && is_readable(old.as_ref().or(new))) && !passes_all() {
+            if !(is_listed && is_readable(old.as_ref().or(new)) || passes_all()) {
                 return hidden += 1;
             }
             let row = row(&entry.header, operation, change, (old.as_ref(), new), access);

@@ -154,6 +154,7 @@ impl<'a> Session<'a> {
                 [] => {}
                 [Notice::Established { session: id, .. }] => {
                     session.id = id;
+                    viewer.server.identify(&session.link, id, &viewer.ids);
                     return Ok(session);
                 }
                 _ => break,
