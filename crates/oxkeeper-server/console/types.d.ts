@@ -172,7 +172,7 @@ interface SessionDetail extends Session {
 }
 
 interface Owner extends Client {
-  state: "holder" | "waiting";
+  state: "holder" | "waiting" | "owner";
   path: string;
   created_ms: number;
   server: number | null;

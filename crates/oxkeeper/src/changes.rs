@@ -81,7 +81,9 @@ impl ChangesArguments {
             let export = changes::export(&files, &request, before, &FullAccess, usize::MAX)?;
             drop(files);
             let written = std::io::stdout().write_all(&export.document).and_then(|()| std::io::stdout().flush());
-            return written.map(|()| ExitCode::SUCCESS).map_err(|error| format!("cannot write the export: {error}"));
+            written.map_err(|error| format!("cannot write the export: {error}"))?;
+            let result = serde_json::json!({ "notes": export.notes, "partial": export.is_partial });
+            return Ok(oxkeeper_cli::print_changes(&result, false));
         }
         let (mut found, mut clients) = (changes::changes(&files, &request, &FullAccess)?, Clients::default());
         drop(files);

@@ -277,6 +277,15 @@ fn recover_changes_only_what_it_is_asked_to() {
     ok("create /a newer");
     ok(&undo_delete);
     assert_eq!((ok("get /a"), ok("get /a/b")), ("newer\n".into(), "kept\n".into()));
+    assert_line(&shell(&trio, 1, &undo_set).refused(), &["created again since"]);
+    ok(&undo_set.replace("recover", "recover -f"));
+    assert_eq!(ok("get /a"), "1\n");
+    ok("deleteall /a");
+    assert_line(&shell(&trio, 1, &undo_acl).refused(), &["recover it without -a"]);
+    client.create("/a", b"", CreateMode::Ephemeral).unwrap();
+    assert_line(&shell(&trio, 1, &undo_set.replace("recover", "recover -f")).refused(), &["now an ephemeral node"]);
+    assert_eq!(json(&trio, 1, "owner /a")[0]["state"], "owner");
+    assert!(!json(&trio, 1, "sessions 127.0.0.1").is_empty() && json(&trio, 1, "sessions 27.0.0.1").is_empty());
     trio.stop();
 }
 

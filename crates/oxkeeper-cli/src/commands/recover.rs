@@ -10,7 +10,9 @@ use crate::place;
 use crate::shell::Shell;
 use crate::subtree::change::Mode;
 use crate::subtree::json;
-use oxkeeper_types::path;
+use crate::subtree::location::Place;
+use oxkeeper_incident::time::{parse_hex, time_text};
+use oxkeeper_types::{Stat, path};
 
 pub const COMMAND: Command = Command {
     usage: "[-R | -a] [-n] [-f] path zxid",
@@ -18,7 +20,7 @@ pub const COMMAND: Command = Command {
         CommandOption::flag("R", "recreate missing nodes of the subtree; change no others"),
         CommandOption::flag("a", "restore the node's ACL instead of its value"),
         CommandOption::flag("n", "only show the changes"),
-        CommandOption::flag("f", "accept masked digests and costly sequence counters"),
+        CommandOption::flag("f", "accept a recreated node, masked digests and costly counters"),
     ]),
     words: (2, 2),
     lists_options: true,
@@ -40,10 +42,24 @@ async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
     let (result, target, printer) = (query.scan(shell).await?, place::local(shell, word)?, &shell.printer);
     let export = json::read(result["export"].as_str().unwrap_or_default().as_bytes());
     let export = export.map_err(|why| Failure::new(format!("the server's export is invalid: {why}")))?;
-    if let Some(parent) = path::parent(&target.path)
-        && target.client.exists(parent).await.is_ok_and(|stat| stat.is_none())
+    let current = stat_of(&target, &target.path).await?;
+    if current.is_none()
+        && let Some(parent) = path::parent(&target.path)
+        && stat_of(&target, parent).await?.is_none()
     {
         return Err(Failure::new(format!("{parent} does not exist; recover it first, as `changes` shows for it")));
+    }
+    let is_recreated = |stat: Stat| parse_hex(zxid.trim()).is_some_and(|zxid| stat.czxid.0 >= zxid);
+    let refusal = match current {
+        None if restores_acl => Some("does not exist; recover it without -a"),
+        Some(stat) if stat.ephemeral_owner != 0 => Some("is now an ephemeral node of a client; see `owner`"),
+        Some(stat) if is_recreated(stat) && !is_recursive && !is_forced => {
+            Some("has been created again since; check its current value, and add -f to replace it")
+        }
+        _ => None,
+    };
+    if let Some(why) = refusal {
+        return Err(Failure::new(format!("{} {why}", target.path)));
     }
     let (keeps_data, keeps_acls) = (is_recursive || restores_acl, !restores_acl);
     let mode = Mode { is_dry: true, overwrites: true, keeps_data, keeps_acls, is_forced, is_restore: true };
@@ -55,11 +71,8 @@ async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
     });
     let mut tally = planned.await.map_err(|failure| failure.followed_by("nothing was changed"))?;
     if !is_dry {
-        let what = if restores_acl { "ACL" } else { "value" };
-        if tally.overwritten > 0
-            && !shell.confirm_on_terminal(&format!("This replaces the current {what} of {}.", target.path))
-        {
-            return Err(Failure::new("nothing was changed"));
+        if tally.overwritten > 0 {
+            confirm_overwrite(shell, &target, current, if restores_acl { "ACL" } else { "value" }).await?;
         }
         tally = put(&target, &export, Mode { is_dry, ..mode }, printer.progress("Recovering"), report).await?;
     }
@@ -71,4 +84,22 @@ async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
         if is_dry { ", none of them made" } else { "" }
     ));
     incident::finish(printer, &result)
+}
+
+async fn stat_of(target: &Place, path: &str) -> Result<Option<Stat>, Failure> {
+    target.client.exists(path).await.map_err(|error| target.failed(error))
+}
+
+/// Fails if the node is no longer as `seen` once the operator has answered.
+async fn confirm_overwrite(shell: &Shell, target: &Place, seen: Option<Stat>, what: &str) -> Outcome {
+    let (path, versions) = (&target.path, |stat: Option<Stat>| stat.map(|stat| (stat.mzxid, stat.aversion)));
+    let written =
+        seen.map_or(String::new(), |stat| format!(", last written at {} ({})", time_text(stat.mtime), stat.mzxid));
+    if !shell.confirm_on_terminal(&format!("This replaces the current {what} of {path}{written}.")) {
+        return Err(Failure::new("nothing was changed"));
+    }
+    if versions(stat_of(target, path).await?) != versions(seen) {
+        return Err(Failure::new(format!("another client has just changed {path}; nothing was changed")));
+    }
+    Ok(())
 }

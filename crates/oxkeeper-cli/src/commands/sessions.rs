@@ -121,6 +121,8 @@ async fn kill(shell: &mut Shell, arguments: Arguments) -> Outcome {
     if !arguments.has("y") && terminal::can_ask() {
         let result = Query::new("session").with("id", id).send(shell).await?;
         shell.printer.err(&describe(&result["rows"][0]));
+        // The operator decides whether a partial description is enough.
+        let _ = incident::finish(&shell.printer, &result);
         if !shell.confirm_on_terminal("This expires the session and deletes its ephemeral nodes.") {
             return Err(Failure::new("the session was left open"));
         }

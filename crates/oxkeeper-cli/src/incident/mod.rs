@@ -79,6 +79,8 @@ impl Query {
 
     /// Sends a query that starts a scan of the logs, and waits for its result.
     pub async fn scan(&self, shell: &Shell) -> Result<Value, Failure> {
+        // A follower may lag. If this fails for lack of a leader, the result says so.
+        let _ = shell.client().sync("/").await;
         let (mut signals, progress) = (Signals::catch()?, shell.printer.progress(""));
         let mut scan: Option<String> = None;
         loop {

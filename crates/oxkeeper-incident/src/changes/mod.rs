@@ -3,6 +3,7 @@
 //! A first pass (`select`) finds the newest changes. A second replays only their nodes from the snapshot before them, which
 //! yields the old values and the ACLs of the time. Memory therefore depends on the limit, not on the size of the tree.
 
+mod coverage;
 mod files;
 mod replay;
 mod select;
@@ -29,6 +30,8 @@ pub const LIMIT_DEFAULT: usize = 100;
 pub const LIMIT_MAX: usize = 10_000;
 /// A row shows this much of a value.
 const VALUE_BYTES_MAX: usize = 1024;
+const FUZZY: &str =
+    "ZooKeeper was still writing the oldest usable snapshot then; try another member or a backup archive";
 
 #[derive(Clone, Debug)]
 pub struct Request {
@@ -68,6 +71,8 @@ pub struct Changes {
     pub is_partial: bool,
     /// No matching change exists in the period, not even a hidden one.
     pub is_empty: bool,
+    /// The logs reach back to the start of the history.
+    pub is_whole: bool,
 }
 
 impl Changes {
@@ -101,8 +106,13 @@ impl Changes {
 pub fn changes(files: &Files, request: &Request, access: &dyn Access) -> Result<Changes, String> {
     let mut changes = Changes::default();
     let base = first_snapshot(files, request.since, &mut changes);
-    let mut selection = select::select(files, request, base)?;
-    selection.problems.drain(..).for_each(|problem| changes.lacks(problem));
+    let (mut selection, scanned) = select::select(files, request, base)?;
+    scanned.problems.into_iter().for_each(|problem| changes.lacks(problem));
+    if let Some(Since::Zxid(since)) =
+        request.since.filter(|since| matches!(since, Since::Zxid(zxid) if *zxid > scanned.last))
+    {
+        changes.notes.push(format!("{since} is later than the last transaction, {}", scanned.last));
+    }
     changes.is_empty = selection.total == 0;
     if selection.total > request.limit as u64 {
         changes.notes.push(format!("showing the newest {} of {} changes", request.limit, selection.total));
@@ -125,6 +135,11 @@ pub fn changes(files: &Files, request: &Request, access: &dyn Access) -> Result<
     Ok(changes)
 }
 
+/// An ensemble's history begins with epoch 1.
+fn is_start_of_history(snapshot: Zxid) -> bool {
+    snapshot.counter() == 0 && snapshot.epoch().0 <= 1
+}
+
 /// The zxid of the snapshot to start from. Also notes how far back the files reach.
 fn first_snapshot(files: &Files, since: Option<Since>, changes: &mut Changes) -> Zxid {
     let mut usable = files.snapshots.iter().enumerate().filter_map(|(at, file)| Some((at, files.first_after(file)?)));
@@ -136,14 +151,13 @@ fn first_snapshot(files: &Files, since: Option<Since>, changes: &mut Changes) ->
         Some(Since::Zxid(since)) => zxid <= since,
         None => false,
     };
-    // An ensemble's history begins with epoch 1.
-    let is_whole = snapshots[0].zxid.counter() == 0 && snapshots[0].zxid.epoch().0 <= 1;
+    changes.is_whole = is_start_of_history(snapshots[0].zxid);
     let reach = match changes.from {
         Some((zxid, time)) => format!("the logs reach back to {} ({zxid})", time_text(time)),
         None => format!("the logs hold nothing after the snapshot at {}", snapshots[0].zxid),
     };
     match since {
-        _ if is_whole => changes.notes.push(format!("{reach}, the start of the history")),
+        _ if changes.is_whole => changes.notes.push(format!("{reach}, the start of the history")),
         Some(_) if !changes.from.is_some_and(is_before) => {
             changes.lacks(format!("{reach}, which is later than requested; a backup archive may reach further"));
         }
@@ -168,11 +182,17 @@ fn describe(
     let selected: BTreeMap<_, _> = run.iter().map(|change| ((change.zxid, change.path.as_str()), change)).collect();
     let mut nodes = Nodes::new(|path| tracked.contains(path), VALUE_BYTES_MAX, usize::MAX);
     let (mut hidden, last) = (0, run[run.len() - 1].zxid);
-    let start = load_before(files, &mut nodes, run[0].base, run[0].zxid)?;
+    let (start, fuzzy_end) = load_before(files, &mut nodes, run[0].base, run[0].zxid)?;
+    if fuzzy_end >= run[0].zxid {
+        changes.lacks(format!("the changes up to {fuzzy_end} are missing: {FUZZY}"));
+    }
     replay(files, start, last, top, |entry| {
+        let mut changed = HashSet::new();
         for_each_change(&entry.txn, &mut |operation, path, txn| {
             let Some(old) = nodes.apply(entry.header.session, path, txn) else { return };
-            let Some(change) = selected.get(&(entry.header.zxid, path)) else { return };
+            let Some(change) = selected.get(&(entry.header.zxid, path)).filter(|change| change.zxid > fuzzy_end) else {
+                return;
+            };
             let (old, new) = (old.filter(|_| operation != Operation::Create), nodes.nodes.get(path));
             let is_readable = |node: Option<&Node>| node.is_some_and(|node| access.allows(&node.acl, Perms::READ));
             // Without a known ACL, only a reader who passes every ACL sees the change.
@@ -181,7 +201,11 @@ fn describe(
             if !(is_listed && is_readable(old.as_ref().or(new)) || passes_all()) {
                 return hidden += 1;
             }
-            let row = row(&entry.header, operation, change, (old.as_ref(), new), access);
+            let mut row = row(&entry.header, operation, change, (old.as_ref(), new), access);
+            // An undo restores the state before the whole multi.
+            if !changed.insert(change.path.as_str()) {
+                row["undo"] = Value::Null;
+            }
             if !row["undo"].is_null() {
                 let siblings = change.siblings_since.filter(|_| path != top);
                 changes.undo_siblings = siblings.map(|since| recover_command("-R ", parent(path), since));
@@ -205,7 +229,12 @@ fn row(
         }
         _ => node?.data.as_ref().map(data_json),
     };
-    let is_persistent = old.is_some_and(|old| !matches!(old.owner, Owner::Session(_)));
+    let is_persistent = old.is_some_and(|old| match old.owner {
+        Owner::Session(_) => false,
+        // It would be deleted again.
+        Owner::Container => operation != Operation::Reap,
+        _ => true,
+    });
     let option = match operation {
         Operation::SetAcl => "-a ",
         _ if change.subtree_since.is_some() => "-R ",
@@ -250,22 +279,23 @@ fn recover_command(option: &str, path: &str, before: Zxid) -> String {
     format!("recover {option}{word} {before}")
 }
 
-/// Loads the newest readable snapshot from `base` on that precedes `zxid`, and returns its zxid.
+/// Loads the newest readable snapshot from `base` on that was complete before `zxid`, or else the oldest that was begun
+/// before it. Returns its zxid and the result of [`Nodes::load`].
 fn load_before(
     files: &Files,
     nodes: &mut Nodes<impl Fn(&str) -> bool>,
     base: Zxid,
     zxid: Zxid,
-) -> Result<Zxid, String> {
-    let mut why = format!("no snapshot precedes {zxid}; a backup archive may reach further back");
+) -> Result<(Zxid, Zxid), String> {
+    let mut loaded = Err(format!("no snapshot precedes {zxid}; a backup archive may reach further back"));
     for snapshot in files.snapshots.iter().rev().filter(|snapshot| (base..zxid).contains(&snapshot.zxid)) {
-        match nodes.load(files, snapshot) {
-            Ok(()) => return Ok(snapshot.zxid),
-            Err(problem) => why = problem_text(problem),
-        }
+        loaded = nodes.load(files, snapshot).map(|end| (snapshot.zxid, end)).map_err(problem_text);
         files.check_cancelled()?;
+        if loaded.as_ref().is_ok_and(|(_, end)| *end < zxid) {
+            break;
+        }
     }
-    Err(why)
+    loaded
 }
 
 /// Visits the transactions after `start` that mention `top`, and fails unless the logs hold all of them up to `last`.
@@ -299,10 +329,18 @@ fn problem_text(problem: Break) -> String {
 }
 
 /// A node or subtree in the format of the shell's `export -R`.
+#[derive(Default)]
 pub struct Export {
     pub document: Vec<u8>,
-    /// Nodes that were left out for lack of READ permission.
-    pub hidden: usize,
+    pub notes: Vec<String>,
+    pub is_partial: bool,
+}
+
+impl Export {
+    fn lacks(&mut self, note: String) {
+        self.notes.push(note);
+        self.is_partial = true;
+    }
 }
 
 /// The state just before the transaction `before`, without ephemeral nodes. Of the request, only the path and recursion count.
@@ -317,7 +355,10 @@ pub fn export(
     let is_system = |path: &str| top == "/" && is_within(path, path::SYSTEM);
     let tracks = |path: &str| path == top || (request.is_recursive && is_within(path, top) && !is_system(path));
     let mut nodes = Nodes::new(tracks, usize::MAX, bytes_max);
-    let start = load_before(files, &mut nodes, Zxid::ZERO, before)?;
+    let (start, fuzzy_end) = load_before(files, &mut nodes, Zxid::ZERO, before)?;
+    if fuzzy_end >= before {
+        return Err(format!("the state before {before} is unknown: {FUZZY}"));
+    }
     replay(files, start, before, top, |entry| {
         if entry.header.zxid < before {
             for_each_change(&entry.txn, &mut |_, path, txn| drop(nodes.apply(entry.header.session, path, txn)));
@@ -360,5 +401,12 @@ pub fn export(
             .map_err(|error| error.to_string())?;
     }
     writer.finish().map_err(|error| error.to_string())?;
-    Ok(Export { document, hidden })
+    let mut export = Export { document, ..Export::default() };
+    if hidden > 0 {
+        export.lacks(format!("{hidden} node(s) are left out, because the ACLs of that time do not grant you READ"));
+    }
+    if request.is_recursive {
+        coverage::check(files, top, before, &mut export)?;
+    }
+    Ok(export)
 }

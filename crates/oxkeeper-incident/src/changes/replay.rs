@@ -5,7 +5,7 @@ use oxkeeper_proto::txn::Txn;
 use oxkeeper_storage::names::SnapshotFile;
 use oxkeeper_storage::snapshot::{Item, read_items};
 use oxkeeper_types::node::OwnerRules;
-use oxkeeper_types::{Acl, OpCode, Owner, SessionId, acl, path};
+use oxkeeper_types::{Acl, OpCode, Owner, SessionId, Zxid, acl, path};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -91,12 +91,16 @@ impl<F: Fn(&str) -> bool> Nodes<F> {
         self.bytes > self.bytes_max
     }
 
-    pub fn load(&mut self, files: &Files, snapshot: &SnapshotFile) -> Result<(), Break> {
+    /// Returns the last transaction that may have affected the snapshot. ZooKeeper writes its snapshots while the tree
+    /// changes, so the nodes are exact only once that has been applied.
+    pub fn load(&mut self, files: &Files, snapshot: &SnapshotFile) -> Result<Zxid, Break> {
+        let mut end = snapshot.zxid;
         (self.nodes, self.bytes) = Default::default();
         let mut acls = BTreeMap::from([(-1, Arc::<[Acl]>::from(acl::open_acl()))]);
-        read_items(&*files.disk, snapshot, &mut |item| match item {
+        let trailers = read_items(&*files.disk, snapshot, &mut |item| match item {
             Item::AclList { id, acl } => drop(acls.insert(id, acl.into())),
             Item::Node { path, data, acl, stat } => {
+                end = end.max(stat.mzxid).max(stat.pzxid);
                 let path = if path.is_empty() { "/" } else { &path };
                 if let Some(acl) = acls.get(&acl).filter(|_| (self.tracks)(path)) {
                     let rules = OwnerRules { extended_types: true, emulate_353_ttl: false };
@@ -108,7 +112,7 @@ impl<F: Fn(&str) -> bool> Nodes<F> {
             }
             Item::Session { .. } => {}
         })?;
-        Ok(())
+        Ok(trailers.digest.map(|digest| digest.zxid).into_iter().chain(trailers.last_processed).fold(end, Zxid::max))
     }
 
     fn data(&self, data: Option<&[u8]>) -> Data {

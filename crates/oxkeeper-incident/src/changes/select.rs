@@ -5,13 +5,13 @@ use super::files::{Break, Files, time_of};
 use super::replay::{Operation, for_each_change, is_within, parent};
 use crate::time::Since;
 use memchr::memmem::Finder;
-use oxkeeper_proto::txn::{TxnEntry, TxnHeader};
+use oxkeeper_proto::txn::{Txn, TxnEntry, TxnHeader};
 use oxkeeper_types::{SessionId, Zxid};
 use std::collections::{HashMap, VecDeque};
 use std::sync::atomic::Ordering::Relaxed;
 
 /// A session's deletes count as one recursive delete while they follow each other within this time.
-const DELETION_PAUSE_MS: i64 = 10_000;
+pub(super) const DELETION_PAUSE_MS: i64 = 10_000;
 const DELETIONS_MAX: usize = 100_000;
 
 pub(super) struct Selected {
@@ -29,10 +29,6 @@ pub(super) struct Selection {
     pub changes: VecDeque<Selected>,
     /// Including those that the limit has dropped.
     pub total: u64,
-    /// The last transaction that was read.
-    pub last: Zxid,
-    /// What could not be read.
-    pub problems: Vec<String>,
 }
 
 /// A session is deleting the children of a node.
@@ -47,29 +43,60 @@ struct Selector<'a> {
     deletions: HashMap<String, Deletion>,
     /// For each session: the zxid of the first delete since its last pause, and the time of the latest.
     runs: HashMap<SessionId, (Zxid, i64)>,
-    has_begun: bool,
-    base: Zxid,
 }
 
-/// Reads from the snapshot `base` to the end, and continues at the next snapshot after a gap.
-pub(super) fn select(files: &Files, request: &Request, base: Zxid) -> Result<Selection, String> {
+/// A stretch of the logs without a gap.
+#[derive(Clone, Copy)]
+pub(super) struct Stretch {
+    /// The snapshot that it follows.
+    pub base: Zxid,
+    /// Of its first transaction.
+    pub start_ms: i64,
+}
+
+pub(super) struct Scanned {
+    /// The last transaction that was read.
+    pub last: Zxid,
+    /// What could not be read.
+    pub problems: Vec<String>,
+}
+
+pub(super) fn select(files: &Files, request: &Request, base: Zxid) -> Result<(Selection, Scanned), String> {
     let (selection, deletions, runs) = Default::default();
-    let mut selector = Selector { request, selection, deletions, runs, has_begun: false, base };
-    let (finder, mut count) = (Finder::new(&request.path), 0);
+    let mut selector = Selector { request, selection, deletions, runs };
+    let scanned =
+        scan(files, &request.path, (base, request.since), |stretch, has_begun, header, operation, path, _| {
+            selector.add(header, operation, path, has_begun.then_some(stretch.base));
+        })?;
+    Ok((selector.selection, scanned))
+}
+
+/// Visits the changes within `top` from the snapshot `base` to the end, each with whether `since` has been reached. After a
+/// gap it continues at the next snapshot.
+pub(super) fn scan(
+    files: &Files,
+    top: &str,
+    (mut base, since): (Zxid, Option<Since>),
+    mut visit: impl FnMut(Stretch, bool, &TxnHeader, Operation, &str, &Txn),
+) -> Result<Scanned, String> {
+    let (finder, mut count, mut has_begun, mut problems) = (Finder::new(top), 0, false, Vec::new());
     loop {
-        let (mut last, mut undecodable) = (selector.base, None);
+        let (mut last, mut undecodable, mut start_ms) = (base, None, None);
         let read = files.read_after(&mut last, |record| {
             count += 1;
             files.report(count, record);
-            selector.has_begun |= match request.since {
+            let stretch = Stretch { base, start_ms: *start_ms.get_or_insert_with(|| time_of(record)) };
+            has_begun |= match since {
                 None => true,
                 Some(Since::Time(time)) => time_of(record) >= time,
                 Some(Since::Zxid(zxid)) => record.zxid >= zxid,
             };
             match finder.find(&record.body).map(|_| TxnEntry::read(&record.body)) {
-                Some(Ok(entry)) => {
-                    for_each_change(&entry.txn, &mut |op, path, _| selector.add(&entry.header, op, path))
-                }
+                Some(Ok(entry)) => for_each_change(&entry.txn, &mut |operation, path, txn| {
+                    if is_within(path, top) {
+                        visit(stretch, has_begun, &entry.header, operation, path, txn);
+                    }
+                }),
                 Some(Err(error)) => undecodable = Some(format!("transaction {} is corrupt: {error}", record.zxid)),
                 None => {}
             }
@@ -85,46 +112,35 @@ pub(super) fn select(files: &Files, request: &Request, base: Zxid) -> Result<Sel
             Ok(()) | Err(Break::Gap) => Some("the logs have a gap there".to_owned()),
         };
         let until = next.map_or(String::new(), |next| format!(" and up to {next}"));
-        selector
-            .selection
-            .problems
-            .extend(cause.map(|why| format!("changes after {last}{until} may be missing: {why}")));
-        selector.selection.last = last;
+        problems.extend(cause.map(|why| format!("changes after {last}{until} may be missing: {why}")));
         match next {
-            Some(next) => selector.base = next,
-            None => return Ok(selector.selection),
+            Some(next) => base = next,
+            None => return Ok(Scanned { last, problems }),
         }
     }
 }
 
 impl Selector<'_> {
-    fn add(&mut self, header: &TxnHeader, operation: Operation, path: &str) {
+    /// `base` is `None` before the requested period.
+    fn add(&mut self, header: &TxnHeader, operation: Operation, path: &str, base: Option<Zxid>) {
         let Request { path: top, is_recursive, limit, .. } = self.request;
-        if !is_within(path, top) {
-            return;
-        }
         let (subtree_since, siblings_since) = match operation {
             Operation::Delete => self.on_delete(header, path),
-            Operation::Create => {
+            // A session that creates nodes there is not emptying their parent.
+            Operation::Create if self.deletions.get(parent(path)).is_some_and(|by| by.session == header.session) => {
                 self.deletions.remove(parent(path));
                 (None, None)
             }
             _ => (None, None),
         };
-        if self.has_begun && (*is_recursive || path == top) {
+        if let Some(base) = base.filter(|_| *is_recursive || path == top) {
             let Selection { changes, total, .. } = &mut self.selection;
             *total += 1;
             // The dropped entry's buffer is reused.
             let mut text =
                 if changes.len() >= *limit { changes.pop_front() } else { None }.map_or(String::new(), |old| old.path);
             text.replace_range(.., path);
-            changes.push_back(Selected {
-                zxid: header.zxid,
-                path: text,
-                subtree_since,
-                siblings_since,
-                base: self.base,
-            });
+            changes.push_back(Selected { zxid: header.zxid, path: text, subtree_since, siblings_since, base });
         }
     }
 

@@ -16,6 +16,7 @@ struct History {
     dirs: Dirs,
     tree: Tree,
     log: (Zxid, Vec<u8>),
+    session: SessionId,
 }
 
 impl History {
@@ -23,14 +24,23 @@ impl History {
         let dir = tempfile::tempdir().unwrap();
         let dirs = Dirs::new(dir.path(), None);
         std::fs::create_dir(&dirs.logs).unwrap();
-        let mut history =
-            History { _dir: dir, dirs, tree: Tree::new(TreeOptions::default()), log: (Zxid(1), Vec::new()) };
+        let mut history = History {
+            _dir: dir,
+            dirs,
+            tree: Tree::new(TreeOptions::default()),
+            log: (Zxid(1), Vec::new()),
+            session: SessionId(7),
+        };
         history.snapshot();
         history
     }
 
     fn snapshot(&mut self) {
-        let (image, zxid) = (self.tree.freeze(), self.tree.last_processed());
+        self.snapshot_named(self.tree.last_processed());
+    }
+
+    fn snapshot_named(&mut self, zxid: Zxid) {
+        let image = self.tree.freeze();
         let mut cursor = self.tree.image_cursor(image);
         let mut next = |out: &mut Vec<u8>, bytes| self.tree.image_next(&mut cursor, out, bytes);
         write_snapshot(Arc::new(RealDisk), &self.dirs, zxid, &SnapshotOptions::default(), 0, &mut next).unwrap();
@@ -40,7 +50,7 @@ impl History {
 
     fn add(&mut self, txn: Txn) {
         let zxid = Zxid(self.tree.last_processed().0 + 1);
-        let header = TxnHeader { session: SessionId(7), cxid: 1, zxid, time: zxid.0 * 1000 };
+        let header = TxnHeader { session: self.session, cxid: 1, zxid, time: zxid.0 * 1000 };
         let (entry, mut body) = (TxnEntry { header, txn, digest: None }, Vec::new());
         self.tree.replay(&entry);
         entry.write(&mut body);
@@ -150,7 +160,10 @@ fn the_acls_of_the_time_decide_what_is_shown() {
     assert_eq!(summary(&result), ["create /a - public", "setAcl /a - -", "set /a public again last"]);
     assert!(result["partial"] == true && result["notes"].to_string().contains("4 change(s) are hidden"), "{result}");
     let export = export(&history.files(|| true), &request("/a", true), Zxid(5), &Anonymous, 1 << 20).unwrap();
-    assert!(export.hidden == 2 && !String::from_utf8(export.document).unwrap().contains("secret"));
+    assert!(
+        export.notes[0].starts_with("2 node(s) are left out")
+            && !String::from_utf8(export.document).unwrap().contains("secret")
+    );
 }
 
 #[test]
@@ -192,4 +205,61 @@ fn a_scan_can_be_cancelled_and_stops_at_the_committed_transaction() {
     let value =
         json!({ "text": "\u{e9}".repeat(VALUE_BYTES_MAX / 2), "bytes": 2 * VALUE_BYTES_MAX, "truncated": true });
     assert_eq!((result["rows"].as_array().unwrap().len(), &result["rows"][0]["new"]), (1, &value));
+}
+
+fn exported(history: &History, before: i64) -> Result<(Vec<String>, Export), String> {
+    let export = export(&history.files(|| true), &request("/a", true), Zxid(before), &FullAccess, 1 << 20)?;
+    let entries = oxkeeper_export::json::read(&export.document).unwrap().entries;
+    Ok((entries.into_iter().map(|entry| entry.path).collect(), export))
+}
+
+#[test]
+fn an_undo_says_what_it_leaves_out() {
+    let mut history = History::new();
+    ["/a", "/a/1", "/a/2", "/a/3"].iter().for_each(|path| history.create(path, ""));
+    history.add(delete("/a/1"));
+    history.snapshot();
+    history.session = SessionId(8);
+    history.add(delete("/a/2"));
+    history.session = SessionId(9);
+    history.create("/a/4", "");
+    history.session = SessionId(8);
+    ["/a/3", "/a/4", "/a"].iter().for_each(|path| history.add(delete(path)));
+    history.create("/a", "again");
+    assert_eq!(history.scan(&request("/a", false), &FullAccess)["rows"][1]["undo"], "recover -R /a 0x6");
+    let (paths, export) = exported(&history, 6).unwrap();
+    assert_eq!(paths, ["", "/2", "/3"]);
+    let [earlier, writes] = &export.notes[..] else { panic!("{:?}", export.notes) };
+    assert!(earlier.starts_with("1 node(s)") && earlier.ends_with("recover -R /a 0x5"), "{earlier}");
+    assert!(export.is_partial && writes.starts_with("1 write(s)"), "{writes}");
+
+    std::fs::remove_file(history.dirs.log_path(Zxid(1))).unwrap();
+    assert!(exported(&history, 6).unwrap().1.notes[0].contains("may have begun before the oldest log"));
+}
+
+#[test]
+fn a_fuzzy_snapshot_is_no_base_for_the_time_in_which_it_was_written() {
+    let mut history = History::new();
+    ["/a", "/a/1", "/a/2"].iter().for_each(|path| history.create(path, "old"));
+    history.log = (Zxid(4), header().to_vec());
+    history.add(delete("/a/1"));
+    history.snapshot_named(Zxid(3));
+    history.add(delete("/a/2"));
+    let deletes = || history.scan(&Request { since: Some(Since::Zxid(Zxid(4))), ..request("/a", true) }, &FullAccess);
+    assert_eq!(exported(&history, 4).unwrap().0, ["", "/1", "/2"]);
+    assert_eq!(summary(&deletes()), ["delete /a/1 old -", "delete /a/2 old -"]);
+
+    std::fs::remove_file(history.dirs.snapshots.join("snapshot.0")).unwrap();
+    assert!(exported(&history, 4).err().unwrap().contains("still writing"));
+    assert_eq!((summary(&deletes()), &deletes()["partial"]), (vec!["delete /a/2 old -".to_owned()], &json!(true)));
+}
+
+#[test]
+fn only_the_first_change_of_a_node_in_a_multi_has_an_undo() {
+    let mut history = History::new();
+    history.create("/a", "1");
+    let set = Txn::SetData { op: OpCode::SetData, path: "/a".into(), data: None, version: 1 };
+    history.add(Txn::Multi(vec![set, delete("/a")]));
+    let rows = history.scan(&request("/a", false), &FullAccess)["rows"].take();
+    assert_eq!((&rows[1]["undo"], &rows[2]["undo"]), (&json!("recover /a 0x2"), &Value::Null));
 }

@@ -79,13 +79,8 @@ impl Service {
         let request = Request { path, is_recursive, since: None, limit: LIMIT_DEFAULT };
         self.start_scan(caller, parameters, notes, move |_, files, reader| {
             let export = changes::export(files, &request, before, reader, EXPORT_BYTES_MAX);
-            let (export, mut notes) = (export.map_err(|why| Error(ErrorKind::NotFound, why))?, Notes::default());
-            if export.hidden > 0 {
-                notes.lack(format!(
-                    "{} node(s) are left out, because the ACLs of that time do not grant you READ",
-                    export.hidden
-                ));
-            }
+            let export = export.map_err(|why| Error(ErrorKind::NotFound, why))?;
+            let notes = Notes { texts: export.notes, is_partial: export.is_partial };
             Ok((json!({ "rows": [], "export": String::from_utf8_lossy(&export.document) }), notes))
         })
     }
@@ -95,7 +90,13 @@ impl Service {
         let mut notes = Notes { texts: std::mem::take(&mut found.notes), is_partial: found.is_partial };
         if found.is_empty {
             let (path, below) = (&request.path, if request.is_recursive { " or below it" } else { "" });
-            let absent = if exists { "" } else { ", and it does not exist now; check the path" };
+            let absent = match (exists, found.is_whole) {
+                (true, _) => "",
+                (false, true) => ", and it does not exist now; check the path",
+                (false, false) => {
+                    ", and it does not exist now; check the path, or try another member or a backup archive"
+                }
+            };
             notes.add(format!("no change of {path}{below} was found in that period{absent}"));
         }
         let (sessions, mut clients) = (found.sessions(), Clients::default());

@@ -89,6 +89,7 @@ fn merge(journals: &Journals) -> Vec<(i64, Event)> {
             |lost: &Event| Event { text: format!("{}; it has had no leader since", lost.text), ..lost.clone() };
         rows.extend(lost.filter(|_| !is_stopped).map(|lost| (server, ongoing(lost))));
     }
+    let mut previous_end = i64::MIN;
     for outages in epochs.values_mut() {
         outages.sort_by_key(|outage| outage.joined.end_ms());
         // The others joined an ensemble that was already serving, or took no part in its election.
@@ -98,7 +99,10 @@ fn merge(journals: &Journals) -> Vec<(i64, Event)> {
             seen.insert(outage.server) && outage.joined.time_ms <= first.end_ms() && overlap(outage.joined, first)
         };
         let (voters, later): (Vec<&Outage>, Vec<&Outage>) = outages.iter().partition(took_part);
-        rows.push(election(&voters, journals, &mut transfers));
+        let (leader, mut row) = election(&voters, journals, &mut transfers);
+        blame_lost_quorum(&mut row, outages, previous_end, journals);
+        previous_end = first.end_ms();
+        rows.push((leader, row));
         rows.extend(later.into_iter().map(|outage| (outage.server, rejoin(outage, journals))));
     }
     transfers.sort_by_key(|(_, transfer)| transfer.time_ms);
@@ -142,6 +146,23 @@ fn election(outages: &[&Outage], journals: &Journals, transfers: &mut Vec<(i64, 
     };
     row.text = format!("{}. Cause: {cause}", row.text);
     (leader, row)
+}
+
+/// If the previous leader lost its quorum, the outage began then, and its followers are the cause.
+fn blame_lost_quorum(row: &mut Event, outages: &[Outage], previous_end: i64, journals: &Journals) {
+    let mut losses = outages.iter().filter_map(|outage| outage.lost.filter(|lost| lost.leader == Some(outage.server)));
+    let Some(lost) = losses.find(|lost| (previous_end..row.end_ms()).contains(&lost.time_ms)) else { return };
+    let leader = lost.leader.unwrap_or_default();
+    if row.kind == Kind::Transfer || explain(leader, lost, journals).is_some() {
+        return;
+    }
+    let (start, end) = (lost.time_ms.min(row.time_ms), row.end_ms());
+    (row.time_ms, row.duration_ms) = (start, Some(end - start));
+    let causes =
+        Vec::from_iter(journals.keys().filter_map(|id| Some(format!("server {id} {}", explain(*id, lost, journals)?))));
+    if !causes.is_empty() {
+        row.text = format!("{}. Cause: leader {leader} lost its quorum; {}", outages[0].joined.text, causes.join(", "));
+    }
 }
 
 fn rejoin(outage: &Outage, journals: &Journals) -> Event {
@@ -225,6 +246,20 @@ mod tests {
         let transfers = [100, 200].map(|second| Event { leader: Some(2), ..at(second, Kind::Transfer, Some(1)) });
         let expected = ["2 Transfer: Election. Cause: a leader transfer", "1 Transfer: Transfer, and was abandoned"];
         assert_eq!(merged(Vec::new(), &transfers), expected);
+    }
+
+    #[test]
+    fn a_lost_quorum_counts_from_its_start_and_names_the_followers() {
+        let elected =
+            |second, seconds| Event { leader: Some(2), epoch: Some(2), ..at(second, Kind::Election, Some(seconds)) };
+        let (leader, follower) = (
+            vec![change(100, (1, 2), 2)[0].clone(), elected(100, 9)],
+            vec![at(108, Kind::Crash, None), elected(108, 1)],
+        );
+        let (_, row) = merge(&Journals::from([(1, leader), (2, follower.clone()), (3, follower)])).remove(0);
+        let text =
+            "Election. Cause: leader 1 lost its quorum; server 2 crashed or was killed, server 3 crashed or was killed";
+        assert_eq!((row.time_ms, row.duration_ms, row.text.as_str()), (100_000, Some(9000), text));
     }
 
     #[test]

@@ -53,7 +53,7 @@ pub(super) struct Baselines(VecDeque<Arc<Sizes>>);
 #[derive(Serialize, Deserialize)]
 pub(super) struct Growth {
     pub seconds: u64,
-    /// Each with whether it is an estimate. Subtrees without a change are left out.
+    /// Each with whether it is an estimate. The growth of other subtrees is unknown.
     pub subtrees: BTreeMap<String, (Size, bool)>,
 }
 
@@ -128,7 +128,7 @@ impl Service {
         let mut subtrees = BTreeMap::new();
         self.for_each(now.subtrees.keys().chain(known), |tree, path| {
             let current = tree.node(path).map(Size::of).unwrap_or_default();
-            if let Some((old, is_estimate)) = before.get(path, current).filter(|(old, _)| *old != current) {
+            if let Some((old, is_estimate)) = before.get(path, current) {
                 let change = Size { nodes: current.nodes - old.nodes, bytes: current.bytes - old.bytes };
                 subtrees.insert(path.clone(), (change, is_estimate));
             }

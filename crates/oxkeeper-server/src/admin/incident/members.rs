@@ -133,12 +133,15 @@ impl Service {
             let value = match response {
                 Response::Json(json) => serde_json::from_value(json).map_err(|_| older),
                 Response::Unsupported(None) => Err(older),
-                Response::Unsupported(Some(text)) => {
-                    let value = text.ok().and_then(|text| fallback(&text));
+                Response::Unsupported(Some(Err(error))) => {
+                    Err(format!("{older}, and its client port is unreachable ({error})"))
+                }
+                Response::Unsupported(Some(Ok(text))) => {
+                    let value = fallback(&text);
                     value.inspect(|_| notes.lack(format!("{older}; it reports no identities or watches"))).ok_or_else(
                         || {
                             format!(
-                                "{older}, and does not allow {} (4lw.commands.whitelist)",
+                                "{older}, and is not serving or does not allow {} (4lw.commands.whitelist)",
                                 query.four_letter_word().unwrap_or_default()
                             )
                         },

@@ -65,7 +65,9 @@ impl Parameters {
 
     /// Hexadecimal as in the logs, or decimal as some clients and the AdminServer print it.
     pub fn session(&mut self) -> Result<SessionId> {
-        let text = self.text("id").unwrap_or_default();
+        let missing =
+            || Error(ErrorKind::Invalid, "the session ID is missing; over HTTP, add ?id=ID to the URL".into());
+        let text = self.text("id").ok_or_else(missing)?;
         let id = parse_hex(text.trim()).or_else(|| text.trim().parse().ok()).filter(|id| *id != 0);
         id.map(SessionId).ok_or_else(|| invalid("session ID", &text, "expected one such as 0x100000a1b2c0000"))
     }

@@ -20,6 +20,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::{IpAddr, SocketAddr};
 
 /// Of a session's ephemeral nodes and watches.
 const PATHS_MAX: usize = 200;
@@ -175,7 +176,12 @@ impl Service {
         let (offset, limit) =
             (parameters.number("offset", 0, 0..=u32::MAX as usize)?, parameters.number("limit", 100, 1..=100_000)?);
         parameters.finish()?;
+        let host = text.parse::<IpAddr>().ok();
         let matches = |(id, session): &(i64, Session)| {
+            if host.is_some() {
+                return session.address().and_then(|address| address.parse::<SocketAddr>().ok()).map(|peer| peer.ip())
+                    == host;
+            }
             let id = SessionId(*id).to_string();
             [Some(&*id), session.address(), session.identity()]
                 .into_iter()
@@ -293,13 +299,20 @@ impl Service {
         let is_reader = |node: &str| READ_LOCK_MARKS.iter().any(|mark| path::name(node).contains(mark));
         let is_sequential = |node: &str| node.bytes().rev().take_while(u8::is_ascii_digit).count() >= 10;
         // Without sequence numbers the nodes form no queue, as in a group's membership.
-        let holders = match contenders.keys().any(|(_, node)| is_sequential(node)) {
+        let holders = match contenders.keys().all(|(_, node)| is_sequential(node)) {
             true => contenders.keys().take_while(|(_, node)| is_reader(node)).count().max(1),
             false => contenders.len(),
         };
         let rows = contenders.iter().enumerate().map(|(at, ((_, node), stat))| {
             let session = sessions[&stat.ephemeral_owner].to_json(stat.ephemeral_owner);
-            let state = if at < holders { "holder" } else { "waiting" };
+            // One node does not show its place in a queue.
+            let state = if own.is_some() {
+                "owner"
+            } else if at < holders {
+                "holder"
+            } else {
+                "waiting"
+            };
             let mut row = json!({ "state": state, "path": node, "created_ms": stat.ctime });
             ["session", "server", "address", "identity"].into_iter().for_each(|key| row[key] = session[key].clone());
             row
@@ -330,6 +343,12 @@ impl Service {
         let is_gone = match session.connection.as_ref().filter(|_| session.global_timeout_ms.is_none()) {
             Some((server, _)) => {
                 let response = self.query_member(ServerId(*server), &Query::KillLocalSession { session: id.0 });
+                if let Response::Unsupported(_) = response {
+                    let why = format!(
+                        "session {id} is local to server {server}, which cannot end it; stop its client instead"
+                    );
+                    return Err(Error(ErrorKind::Invalid, why));
+                }
                 matches!(response, Response::Json(Value::Bool(true)))
             }
             // Without a leader the tree may hold uncommitted transactions.

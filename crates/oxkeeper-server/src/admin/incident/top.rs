@@ -192,7 +192,7 @@ impl Service {
         let grown =
             growth.iter().flat_map(|growth| &growth.subtrees).filter(|(path, _)| *path != "/" && is_within(path, &top));
         self.for_each(grown, |tree, (path, (change, is_estimate))| {
-            if self.visible_length(caller, tree, path) == path.len() {
+            if *change != Size::default() && self.visible_length(caller, tree, path) == path.len() {
                 let group = groups.entry(path).or_default();
                 (group.growth, group.is_estimate) = (*change, *is_estimate);
             }
@@ -205,7 +205,9 @@ impl Service {
             (row["path"], row["top_client"]) = (path.into(), hosts.first().map(|(host, _)| host.to_string()).into());
             (row["nodes"], row["data_bytes"]) =
                 (size.map(|size| size.nodes).into(), size.map(|size| size.bytes).into());
-            (row["nodes_growth"], row["bytes_growth"]) = (group.growth.nodes.into(), group.growth.bytes.into());
+            let grown = growth.filter(|growth| path != "/" && growth.subtrees.contains_key(path)).map(|_| group.growth);
+            (row["nodes_growth"], row["bytes_growth"]) =
+                (grown.map(|size| size.nodes).into(), grown.map(|size| size.bytes).into());
             rows.push(row);
         });
         if rows.is_empty() && !self.state().tree.contains(&top) {
