@@ -120,6 +120,7 @@ impl<'a> Read<'a> {
     }
 
     /// Decodes the body of a request of type `op`.
+    #[expect(clippy::self_named_constructors, reason = "every record has read and write")]
     pub fn read(op: i32, r: &mut Reader<'a>) -> Result<Read<'a>, DecodeError> {
         use OpCode::{Exists, GetChildren, GetChildren2, GetData};
         let list = Extension::from_number(op).filter(|extension| !extension.is_write());

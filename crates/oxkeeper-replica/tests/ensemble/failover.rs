@@ -1,6 +1,7 @@
 //! Connections that stay open when the leader is lost, and the cases in which they close.
 
 use super::*;
+use oxkeeper_proto::jute::Writer;
 use oxkeeper_replica::{DisconnectReason, FailoverEvent};
 use std::cell::Cell;
 
