@@ -25,7 +25,8 @@ fn read(server: &Server, conn: ConnId, read: KeeperRead, body: &[u8], work_max: 
     if read.serve(state, ReadContext { options, caller, watches, reads, work_max }, request, &mut out).is_some() {
         return out;
     }
-    let mut sliced = SlicedRead::begin_keeper(state, ReadContext { options, caller, watches, reads, work_max }, request, read);
+    let mut sliced =
+        SlicedRead::begin_keeper(state, ReadContext { options, caller, watches, reads, work_max }, request, read);
     loop {
         match sliced.advance(state, ReadContext { options, caller, watches, reads, work_max }) {
             Slice::More => {}

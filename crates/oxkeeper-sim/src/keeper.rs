@@ -27,10 +27,16 @@ pub(crate) enum KeeperRequest {
     Writes { parts: Vec<Write<'static>>, is_lone: bool },
 }
 
+/// Runs with a built-in mutant leave the extensions out, so that they do not shift the seeds that are known to find it.
+pub(crate) fn is_simulated(options: &RunOptions) -> bool {
+    options.planted.is_none()
+}
+
 /// `keeperExtensions` of a machine: mostly on everywhere, sometimes off or mixed.
 pub(crate) fn is_enabled(options: &RunOptions, machine: usize) -> bool {
     let r = &mut Random::new(options.seed, "keeper extensions");
     match r.below(10) {
+        _ if !is_simulated(options) => false,
         0 => false,
         1 => (r.draw() >> machine) & 1 != 0,
         _ => true,

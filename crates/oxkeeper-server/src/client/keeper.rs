@@ -55,7 +55,8 @@ impl KeeperSupport {
 impl ClientPort {
     /// If the write extensions are lost, wakes all connections, so that those which rely on them close.
     pub(crate) fn on_new_leader(&self, accepts_writes: bool) {
-        if self.keeper.accepts_writes.swap(accepts_writes, Release) && !accepts_writes {
+        let is_lost = self.keeper.accepts_writes.swap(accepts_writes, Release) && !accepts_writes;
+        if is_lost && self.keeper.is_enabled.load(Relaxed) {
             let mut connections: Vec<_> = lock(&self.links).values().map(|link| (link.thread, link.conn)).collect();
             connections.sort_unstable();
             connections.into_iter().for_each(|(thread, conn)| self.io[thread].tell(&mut vec![conn]));

@@ -221,7 +221,8 @@ impl World {
         let wanted = 1 + client.random.index(self.options.pipeline);
         for _ in 0..room.min(wanted) {
             // Every fourth client keeps to ZooKeeper's protocol.
-            if c % 4 != 3 && self.clients[c].random.chance(12) && self.submit_keeper(c) {
+            let uses_keeper = c % 4 != 3 && keeper::is_simulated(&self.options);
+            if uses_keeper && self.clients[c].random.chance(12) && self.submit_keeper(c) {
                 continue;
             }
             let client = &mut self.clients[c];
