@@ -34,7 +34,7 @@ def run(sql: str) -> str:
     return str(SESSION.query(sql, "TabSeparated")).strip()
 
 
-def clickhouse(scope: Scope, servers: Sequence[Server]) -> Query:
+def clickhouse(scope: Scope, servers: Sequence[Server], settings: str = "") -> Query:
     """Starts ClickHouse in a child process, because chDB reads one configuration per process."""
     nodes = "".join(f"<node><host>{HOST}</host><port>{server.port}</port></node>" for server in servers)
     config = scope.dir / "clickhouse.xml"
@@ -44,6 +44,7 @@ def clickhouse(scope: Scope, servers: Sequence[Server]) -> Query:
         <zookeeper>{nodes}</zookeeper>
         <zookeeper_load_balancing>in_order</zookeeper_load_balancing>
         <keeper_map_path_prefix>/maps</keeper_map_path_prefix>
+        {settings}
     </clickhouse>""")
     arguments = (str(scope.dir / "clickhouse"), str(config))
     others = multiprocessing.active_children()

@@ -112,6 +112,18 @@ def test_keeper_map(scope: Scope) -> None:
     equal(query("SELECT count() FROM map WHERE key = 50000"), "0")
     query("INSERT INTO map VALUES (7, 'seven'), (50000, 'new')")
     equal(query("SELECT value FROM map WHERE key IN (7, 50000) ORDER BY key"), "seven\nnew")
+    # A join does not remove duplicate keys from its multi-read.
+    query("INSERT INTO map VALUES (8, repeat('x', 100))")
+    join = "FROM (SELECT toUInt64(8 + number * 0) AS key FROM numbers(100000)) AS keys JOIN map USING key"
+    equal(query(f"SELECT sum(length(map.value)) {join}"), "10000000")
+
+
+def test_transactions_use_list_with_data(scope: Scope) -> None:
+    query = clickhouse(scope, start(scope, "o"), "<allow_experimental_transactions>1</allow_experimental_transactions>")
+    query("CREATE TABLE t (n UInt64) ENGINE = MergeTree ORDER BY n")
+    for sql in ("BEGIN TRANSACTION", "INSERT INTO t SELECT 1", "COMMIT"):
+        query(sql)
+    equal(query("SELECT n FROM t"), "1")
 
 
 def test_oversized_insert_fails_once_and_keeps_the_session(scope: Scope) -> None:

@@ -401,7 +401,7 @@ test("a subtree is deleted in requests that fit jute.maxbuffer", async () => {
     for (const method of ["GET", "DELETE"]) await expectStatus(400, `${method} subtree?path=${path}`, { to });
   assert.deepEqual(await deleteSubtree("/old", { to }), [nodes, 0, null]);
   assert.deepEqual(await listAll("/", "name", { to }), ["older", "zookeeper"]);
-  const { operation, address } = (await finished(`incident/changes?path=/old`, { to })).rows.at(-1);
+  const { operation, address } = (await finished("incident/changes?path=/old", { to })).rows.at(-1);
   assert.deepEqual([operation, address], ["delete", "127.0.0.1"]);
 });
 
@@ -432,6 +432,7 @@ test("an export equals the shell's, and the shell imports it", async () => {
   }
   const { file, nodes, ephemerals, masked } = await call("GET export?path=/app", { to });
   assert.deepEqual([nodes, ephemerals, masked], [5, 1, 0]);
+  await expectStatus(400, "GET export?path=/app/lock", { to });
   writeFileSync(`${WORK}/console.json`, file);
   shell("import", "-R", "/copy", `${WORK}/console.json`);
   assert.equal((await call("GET export?path=/copy", { to })).file, file.replace("/app", "/copy"));

@@ -315,7 +315,7 @@ fn says(word: &str) -> bool {
 }
 
 /// `java.lang.Integer.decode`: decimal, `0x` or `#` hexadecimal, a leading 0 octal.
-fn decode(text: &str) -> Option<i64> {
+pub(crate) fn decode(text: &str) -> Option<i64> {
     let (negative, digits) = match text.strip_prefix('-') {
         Some(digits) => (true, digits),
         None => (false, text.strip_prefix('+').unwrap_or(text)),

@@ -39,6 +39,8 @@ pub struct Signals {
     /// Whether the new leader accepts [Keeper's writes](crate::keeper). The I/O layer must store it before it processes
     /// [`Control::Serve`]. A standalone server always accepts them.
     pub keeper_writes: Option<bool>,
+    /// For the log: the session and size of the last multi that was malformed or too large for a transaction.
+    pub unloggable_multi: Option<(SessionId, usize)>,
     /// The number of sessions that this server has expired.
     pub sessions_expired: usize,
 }

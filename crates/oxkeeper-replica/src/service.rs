@@ -16,7 +16,7 @@ use crate::watch::WatchTable;
 use oxkeeper_proto::txn::Txn;
 use oxkeeper_tree::Tree;
 use oxkeeper_types::persist::TxnBytes;
-use oxkeeper_types::{OpCode, Zxid};
+use oxkeeper_types::{ErrorCode, OpCode, Zxid};
 use oxkeeper_zab::Zab;
 
 /// A batch ends once its data, changes and deliveries have taken about a millisecond. See [`crate::read`] for the unit.
@@ -52,6 +52,9 @@ impl Service {
         let request = &PrepRequest { members, ..*request };
         let is_local_session = self.clients.sessions().is_presumed_local(request.session);
         let prepared = self.writes.prepare(cx, &self.options, request, zxid, is_local_session);
+        if request.op == OpCode::Multi && prepared.refused == Some(ErrorCode::MarshallingError) {
+            cx.signals.unloggable_multi = Some((request.session, request.body.len()));
+        }
         if request.op == OpCode::CloseSession {
             self.clients.sessions_mut().set_closing(request.session);
         }

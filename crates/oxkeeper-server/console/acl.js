@@ -46,10 +46,11 @@ function entryRow(entry, remove) {
   return h("li.entry", {}, identity, boxes, button("Remove", remove));
 }
 
-/** @param {number} lost The permissions that the user would lose. */
-function lossWarning(lost) {
+/** @param {number} lost The permissions that the user would lose. @param {string} path */
+function lossWarning(lost, path) {
   if (!lost) return null;
-  const loss = `You will lose these permissions on this node: ${namesOf(lost).join(", ")}.`;
+  const rights = path === "/" ? " The incident pages, snapshots and restores need all five." : "";
+  const loss = `You will lose these permissions on this node: ${namesOf(lost).join(", ")}.${rights}`;
   if (!(lost & (READ | ADMIN))) return notice("warn", loss);
   const way = lost & ADMIN ? "Only another administrator or the superuser" : "Only the shell's setAcl";
   return [
@@ -108,6 +109,7 @@ function editAcl(node, onSaved) {
     if (!(result instanceof Failure)) return result;
     const current = result.status === 409 ? await get("node", { path }) : result;
     if (current instanceof Failure) return fail(current.message);
+    if (current.czxid !== czxid) return fail("The node was deleted and created again. Nothing was saved.");
     base = current;
     edit();
   }
@@ -117,7 +119,8 @@ function editAcl(node, onSaved) {
     if (!reviewed) return;
     const [before, after] = [base.acl, reviewed.acl].map(aclText);
     if (before === after) return fail("The node already has this ACL.");
-    const content = [diffView(`Changes to ACL version ${base.aversion}`, before, after), lossWarning(reviewed.lost)];
+    const warning = lossWarning(reviewed.lost, node.path);
+    const content = [diffView(`Changes to ACL version ${base.aversion}`, before, after), warning];
     const back = h("button", { type: "button", onclick: edit, autofocus: true }, "Back");
     show(content, [cancel, back, h("button.primary", {}, "Save")], async () => {
       if (!(await submit(reviewed.acl))) return;

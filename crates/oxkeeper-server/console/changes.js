@@ -35,7 +35,7 @@ function undoView(caption, command) {
   return h(
     "figure",
     {},
-    h("figcaption.muted", {}, `To ${caption}, run this in the shell`),
+    h("figcaption.muted", {}, `To ${caption}, run this in oxkeeper cli`),
     h("div.command", {}, h("pre.value", { tabindex: 0 }, printable(command)), h("button", { onclick: copy }, "Copy")),
   );
 }
@@ -115,6 +115,7 @@ export async function changesPage({ params, render, signal }) {
     isCancelled = true;
     prompt("Cancelled", "Choose Show to start again.");
   };
+  show(progressCard(undefined, cancel));
   let report = await get("incident/changes", { path, recursive: recursive ? "true" : "", since, limit: ROWS });
   while (!(report instanceof Failure) && report.scan != null) {
     const { scan, progress } = report;

@@ -80,9 +80,9 @@ fn lists_filter_children_and_return_their_content() {
     writer.ok(create_as(1, "/d/secret", b"", 2, 0));
     assert_eq!(client.receive().body, [int(4), int(3), sized("/d")].concat(), "NodeChildrenChanged");
 
-    // Names are no secret, and a child that the filter drops is not read.
+    // Names are no secret.
     client.ok(op(500, "/d", &[0, ALL]));
-    client.ok(op(506, "/d", &[0, EPHEMERAL, 1, 1]));
+    assert_eq!(client.status(op(500, "/d", &[0, EPHEMERAL])), NoAuth);
     for list in [op(500, "/d", &[1, PERSISTENT]), op(506, "/d", &[1, ALL, 1, 0]), op(500, "/d/secret", &[1, EPHEMERAL])]
     {
         assert_eq!(client.status(list), NoAuth);
@@ -108,7 +108,7 @@ fn parts_of_a_multi_read_fail_alone_in_keepers_form() {
         get("/d/secret"),
     ];
     let alone = reads.clone().map(|read| (read.0, client.call(read)));
-    assert_eq!(alone.iter().filter(|(_, reply)| reply.error != Ok).count(), 4);
+    assert_eq!(alone.iter().filter(|(_, reply)| reply.error != Ok).count(), 5);
     let expected = parts(alone.map(|(code, reply)| part(code, reply.error.number(), &reply.body)));
     assert_eq!(client.ok(multi(MULTI_READ, reads)), expected);
 }
@@ -246,7 +246,7 @@ fn a_sliced_list_shows_one_state_and_precedes_its_watch_event() {
 fn malformed_and_oversized_requests_fail_alone_and_in_order() {
     let (_scratch, server, mut client) = start("");
     let missing = |count| multi(MULTI_READ, vec![get(&format!("/{}", "x".repeat(100_000))); count]);
-    let cases: [(Op, ErrorCode); 12] = [
+    let cases: [(Op, ErrorCode); 13] = [
         (create("/big", &[0; 1_000_000], 0), Ok),
         (create("/bigger", &[0; 1 << 20], 0), BadArguments),
         (create_if_not_exists("/a", b"", 0), Ok),
@@ -255,6 +255,7 @@ fn malformed_and_oversized_requests_fail_alone_and_in_order() {
         (op(500, "/", &[0, 3]), MarshallingError),
         (op(506, "/", &[0, ALL]), MarshallingError),
         (multi(MULTI_READ, [get("/a"), check_not_exists("/b", -1)]), MarshallingError),
+        (multi(MULTI_READ, vec![get("/big"); 6]), Ok),
         (missing(160), Ok),
         (missing(170), BadArguments),
         (multi(MULTI_READ, vec![op(506, "/", &[0, ALL, 0, 1]); 6]), BadArguments),
@@ -277,6 +278,30 @@ fn malformed_and_oversized_requests_fail_alone_and_in_order() {
     assert_eq!(client.status((5, vec![0; 128 << 20])), BadArguments);
     assert_ne!(client.stat("/a").czxid, Zxid::ZERO);
     assert!(server.status("VmHWM:") - before < 64 << 10, "the request was buffered");
+}
+
+#[test]
+fn a_multi_that_outgrows_its_record_is_explained_in_the_log() {
+    let (_scratch, server, mut client) = start("jute.maxbuffer=4096");
+    client.ok((100, [int(0), sized("digest"), sized(format!("{}:secret", "u".repeat(1000)))].concat()));
+    let owned = |n| op(1, &format!("/{n}"), &[sized(""), int(1), int(31), sized("auth"), sized(""), int(0)].concat());
+    assert_eq!(client.status(multi(MULTI, (0..20).map(owned))), MarshallingError);
+    assert_logged(&server, "once its `auth` ACLs are expanded");
+}
+
+#[test]
+fn a_request_that_the_leader_cannot_take_is_not_replayed_for_ever() {
+    let mut trio =
+        Trio::new("keeper-limits", |id, text, _| if id == 1 { text + "jute.maxbuffer=8000000\n" } else { text });
+    (2..=3).for_each(|id| trio.start_again(id));
+    let (leader, _) = trio.wait_for_leader(2);
+    trio.start_again(1);
+    trio.wait_for_leader(3);
+    let mut client = Wire::plain(trio.port(1));
+    client.send([create("/big", &[0; 4_000_000], 0)]);
+    assert!(client.is_closed());
+    eventually("the cause is logged", || trio.log(leader).contains("use the same jute.maxbuffer"));
+    assert!(trio.log(leader).matches("use the same jute.maxbuffer").count() <= 4);
 }
 
 #[tokio::test]
@@ -306,8 +331,7 @@ async fn the_rust_client_gives_the_same_results_with_and_without_the_extensions(
         let answers = client.multi_read().get("/none").children("/p").fetch().await.unwrap();
         assert_eq!(answers, [oxkeeper_client::ReadAnswer::Error(-101), oxkeeper_client::ReadAnswer::Children(vec![])]);
 
-        // Only the fallback reads the children that the filter drops.
         wire.ok(create_as(1, "/app/secret", b"", 2, 0));
-        assert_eq!(client.children_with_data("/", ChildFilter::Ephemeral).await.is_ok(), lines == ON);
+        assert!(client.children_with_data("/", ChildFilter::Ephemeral).await.unwrap_err().is(NoAuth));
     }
 }

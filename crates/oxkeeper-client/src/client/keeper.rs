@@ -28,10 +28,9 @@ const PIPELINE_DEPTH: usize = 256;
 /// ```
 impl Client {
     /// Returns the names of the children that pass `filter`, unsorted, and the node's stat. Fails with `NoNode`, or with
-    /// `NoAuth` if a filter is set and a listed child is unreadable.
+    /// `NoAuth` if a filter is set and any child is unreadable.
     ///
-    /// The fallback is not atomic: it lists the children, reads each of them, and leaves out those deleted meanwhile. It
-    /// needs READ on all children.
+    /// The fallback is not atomic: it lists the children, reads each of them, and leaves out those deleted meanwhile.
     pub async fn children_filtered(&self, path: &str, filter: ChildFilter) -> Result<(Vec<String>, Stat), ClientError> {
         if filter == ChildFilter::All {
             return self.children(path).await;
@@ -44,7 +43,7 @@ impl Client {
         Ok((admitted.map(|(name, _)| name).collect(), stat))
     }
 
-    /// Like [`Client::children_filtered`], with each child's data and stat. It needs READ on the listed children.
+    /// Like [`Client::children_filtered`], with each child's data and stat. It needs READ on all children.
     pub async fn children_with_data(&self, path: &str, filter: ChildFilter) -> Result<(Vec<Child>, Stat), ClientError> {
         if let Some(list) = self.try_list(keeper::list_with_data(&self.checked(path)?, filter, false)).await? {
             return Ok(list);

@@ -155,6 +155,7 @@ fn warn_of_file_alone(r: &mut Reader, name: &'static str) {
     let row = r.row(name);
     if let Some(found) = r.sources.entry(name)
         && r.sources.property(name).is_none()
+        && crate::reader::decode(&found.value).is_some()
     {
         let (key, value) = (row.name, found.value.clone());
         r.warn(

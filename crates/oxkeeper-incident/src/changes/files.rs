@@ -124,7 +124,7 @@ impl Files {
     /// `count` transactions have been read, of which `record` is the last.
     #[inline]
     pub(super) fn report(&self, count: u64, record: &RawRecord) {
-        if count.is_multiple_of(PROGRESS_STEP) {
+        if count.is_multiple_of(PROGRESS_STEP) || record.body.len() > 16 << 10 {
             let earlier = self.logs.partition_point(|log| log.first <= record.zxid).saturating_sub(1);
             let bytes = self.logs[..earlier].iter().map(|log| log.length).sum::<u64>() + record.offset;
             self.progress.bytes.store(bytes, Relaxed);

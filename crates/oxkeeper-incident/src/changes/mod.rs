@@ -24,10 +24,12 @@ use oxkeeper_types::{Acl, Owner, Perms, SessionId, Stat, Zxid, path};
 use replay::{Data, Node, Nodes, Operation, ancestors, for_each_change, parent};
 use select::Selected;
 use serde_json::{Value, json};
-use std::collections::{BTreeMap, BTreeSet, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashSet, VecDeque};
 
 pub const LIMIT_DEFAULT: usize = 100;
 pub const LIMIT_MAX: usize = 10_000;
+/// The xids of the web console's writes. It deletes a subtree in a series of sessions, which count as one.
+pub const CONSOLE_XIDS: std::ops::Range<i32> = 0x4f58_0000..0x4f59_0000;
 /// A row shows this much of a value.
 const VALUE_BYTES_MAX: usize = 1024;
 const FUZZY: &str =
@@ -63,7 +65,7 @@ impl Access for FullAccess {
 
 #[derive(Default)]
 pub struct Changes {
-    rows: Vec<(TxnHeader, Value)>,
+    rows: VecDeque<(TxnHeader, Value)>,
     /// The oldest transaction that could have been reported, with its time.
     from: Option<(Zxid, i64)>,
     undo_siblings: Option<String>,
@@ -210,7 +212,11 @@ fn describe(
                 let siblings = change.siblings_since.filter(|_| path != top);
                 changes.undo_siblings = siblings.map(|since| recover_command("-R ", parent(path), since));
             }
-            changes.rows.push((entry.header, row));
+            // A multi may change a selected node more often than the limit allows.
+            if changes.rows.len() == request.limit {
+                changes.rows.pop_front();
+            }
+            changes.rows.push_back((entry.header, row));
         });
     })?;
     Ok(hidden)

@@ -1,8 +1,8 @@
 //! The first pass over the logs: finds the newest changes that match, and how each can be undone.
 
-use super::Request;
 use super::files::{Break, Files, time_of};
 use super::replay::{Operation, for_each_change, is_within, parent};
+use super::{CONSOLE_XIDS, Request};
 use crate::time::Since;
 use memchr::memmem::Finder;
 use oxkeeper_proto::txn::{Txn, TxnEntry, TxnHeader};
@@ -124,6 +124,8 @@ impl Selector<'_> {
     /// `base` is `None` before the requested period.
     fn add(&mut self, header: &TxnHeader, operation: Operation, path: &str, base: Option<Zxid>) {
         let Request { path: top, is_recursive, limit, .. } = self.request;
+        let session = if CONSOLE_XIDS.contains(&header.cxid) { SessionId::NONE } else { header.session };
+        let header = &TxnHeader { session, ..*header };
         let (subtree_since, siblings_since) = match operation {
             Operation::Delete => self.on_delete(header, path),
             // A session that creates nodes there is not emptying their parent.

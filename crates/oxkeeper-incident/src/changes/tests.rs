@@ -17,6 +17,7 @@ struct History {
     tree: Tree,
     log: (Zxid, Vec<u8>),
     session: SessionId,
+    cxid: i32,
 }
 
 impl History {
@@ -30,6 +31,7 @@ impl History {
             tree: Tree::new(TreeOptions::default()),
             log: (Zxid(1), Vec::new()),
             session: SessionId(7),
+            cxid: 1,
         };
         history.snapshot();
         history
@@ -50,7 +52,7 @@ impl History {
 
     fn add(&mut self, txn: Txn) {
         let zxid = Zxid(self.tree.last_processed().0 + 1);
-        let header = TxnHeader { session: self.session, cxid: 1, zxid, time: zxid.0 * 1000 };
+        let header = TxnHeader { session: self.session, cxid: self.cxid, zxid, time: zxid.0 * 1000 };
         let (entry, mut body) = (TxnEntry { header, txn, digest: None }, Vec::new());
         self.tree.replay(&entry);
         entry.write(&mut body);
@@ -262,4 +264,16 @@ fn only_the_first_change_of_a_node_in_a_multi_has_an_undo() {
     history.add(Txn::Multi(vec![set, delete("/a")]));
     let rows = history.scan(&request("/a", false), &FullAccess)["rows"].take();
     assert_eq!((&rows[1]["undo"], &rows[2]["undo"]), (&json!("recover /a 0x2"), &Value::Null));
+    assert_eq!(summary(&history.scan(&Request { limit: 1, ..request("/a", false) }, &FullAccess)), ["delete /a  -"]);
+}
+
+#[test]
+fn the_sessions_of_a_deletion_in_the_console_count_as_one() {
+    let mut history = History::new();
+    ["/a", "/a/1", "/a/2"].iter().for_each(|path| history.create(path, ""));
+    for (path, session) in ["/a/1", "/a/2", "/a"].into_iter().zip(10..) {
+        (history.session, history.cxid) = (SessionId(session), CONSOLE_XIDS.start + 1);
+        history.add(delete(path));
+    }
+    assert_eq!(history.scan(&request("/a", false), &FullAccess)["rows"][1]["undo"], "recover -R /a 0x4");
 }

@@ -23,11 +23,13 @@ struct Connection {
     is_stale: bool,
     /// Oldest first. Empty unless connections are kept when the leader is lost.
     unanswered: VecDeque<Unanswered>,
+    /// The changes of leader that the oldest of them has waited through.
+    replays: u8,
 }
 
 impl Connection {
     fn new(session: SessionId, resumed_at: Zxid) -> Connection {
-        Connection { session, resumed_at, is_stale: false, unanswered: VecDeque::new() }
+        Connection { session, resumed_at, is_stale: false, unanswered: VecDeque::new(), replays: 0 }
     }
 }
 
@@ -284,7 +286,8 @@ impl Sessions {
     /// Forgets the connection's oldest request, which has its response.
     #[inline]
     pub(super) fn pop_unanswered(&mut self, conn: ConnId) {
-        let Some(Connection { unanswered, .. }) = self.connections.get_mut(&conn) else { return };
+        let Some(Connection { unanswered, replays, .. }) = self.connections.get_mut(&conn) else { return };
+        *replays = 0;
         unanswered.pop_front();
         if unanswered.is_empty() {
             unanswered.shrink_to(QUEUE_CAPACITY_KEPT);
@@ -296,6 +299,17 @@ impl Sessions {
         let unanswered = &mut self.connections.get_mut(&conn)?.unanswered;
         unanswered.front().filter(|oldest| oldest.is_sync)?;
         unanswered.pop_front().map(|sync| sync.request)
+    }
+
+    /// Counts a replay for each connection with an unanswered request. Returns those that have had more than `max`.
+    pub(super) fn count_replays(&mut self, max: u8) -> Vec<ConnId> {
+        let exceeds = |(conn, connection): (&ConnId, &mut Connection)| {
+            connection.replays = if connection.unanswered.is_empty() { 0 } else { connection.replays + 1 };
+            (connection.replays > max).then_some(*conn)
+        };
+        let mut exceeded = Vec::from_iter(self.connections.iter_mut().filter_map(exceeds));
+        exceeded.sort_unstable();
+        exceeded
     }
 
     /// By connection, and oldest first within each.

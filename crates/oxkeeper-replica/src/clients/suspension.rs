@@ -21,6 +21,8 @@ use std::collections::BTreeSet;
 /// A client pings after a third of its session timeout, and gives up on a silent server after two thirds. A hold of at
 /// most a quarter therefore ends first, and leaves the client time to find another server.
 const TIMEOUT_DIVISOR: i64 = 4;
+/// A request may itself be what ends the link, as when it exceeds the leader's `jute.maxbuffer`.
+const REPLAYS_MAX: u8 = 3;
 
 #[derive(Debug)]
 pub(super) struct Suspension {
@@ -158,6 +160,10 @@ impl Clients {
     /// Serves again. Handshakes and requests without a response are replayed ahead of the held inputs.
     pub fn resume(&mut self, cx: &mut Step) {
         self.sessions.close_stale(cx.out);
+        for conn in self.sessions.count_replays(REPLAYS_MAX) {
+            self.sessions.disconnected(conn);
+            cx.out.close(conn, CloseReason::NotServing);
+        }
         let (forwarded, mut inputs) = (std::mem::take(&mut self.forwarded), Vec::new());
         for (session, Handshake { conn, timeout, read_only }) in self.handshakes(&forwarded) {
             let request = ConnectRequest {

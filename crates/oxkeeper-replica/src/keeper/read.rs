@@ -147,8 +147,8 @@ impl Job {
             (None, Some(op @ (OpCode::Exists | OpCode::GetData))) => {
                 let node = reading.readable(&read.path)?;
                 let bytes = node.data().filter(|_| op == OpCode::GetData).map_or(0, <[u8]>::len);
-                let is_repeated = self.limits.is_repeated(read.op, node);
-                if !self.limits.add(reading.options, bytes, is_repeated) {
+                // Repeats are normal here: a join reads a node once for each row that has its key.
+                if !self.limits.add(reading.options, bytes + STAT_BYTES, false) {
                     return Err(OVER_LIMIT);
                 }
                 reading.spend(bytes);
@@ -259,10 +259,11 @@ impl List {
     ) -> Result<(), ErrorCode> {
         // The name counts even if it is not listed, so that the limits also bound the work of repeated empty lists.
         let mut bytes = 4 + child.name().len();
+        // Even leaving a child out would reveal its type.
+        if read.filter != ChildFilter::All || read.with_stats || read.with_data {
+            reading.check_acl(child.acl(), Perms::READ)?;
+        }
         if is_listed {
-            if read.filter != ChildFilter::All || read.with_stats || read.with_data {
-                reading.check_acl(child.acl(), Perms::READ)?;
-            }
             let data = child.data().filter(|_| read.with_data).map_or(0, <[u8]>::len);
             self.count += 1;
             self.bytes += child.name().len() + data;

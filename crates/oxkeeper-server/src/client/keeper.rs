@@ -12,7 +12,7 @@ use crate::util::lock::lock;
 use oxkeeper_machine::sync::atomic::AtomicBool;
 use oxkeeper_machine::sync::atomic::Ordering::{Acquire, Relaxed, Release};
 use oxkeeper_proto::client::keeper::{self, Extension, FLAGS_PATH, Flags, Writes};
-use oxkeeper_proto::client::{PathWatchRequest, ReplyHeader, RequestHeader};
+use oxkeeper_proto::client::{ConnectRequest, PathWatchRequest, ReplyHeader, RequestHeader};
 use oxkeeper_proto::frame;
 use oxkeeper_proto::jute::{DecodeError, Reader, Writer};
 use oxkeeper_replica::keeper::KeeperRead;
@@ -21,6 +21,7 @@ use oxkeeper_replica::read::{ReadDone, ReadRequest};
 use oxkeeper_replica::{Mode, State};
 use oxkeeper_types::{ErrorCode, OpCode, Stat, Xid, Zxid};
 use std::borrow::Cow;
+use std::net::SocketAddr;
 
 /// The limit of a multiRead request, unless `jute.maxbuffer` is higher. ClickHouse does not split one, and it is never logged.
 const MULTI_READ_BYTES_MAX: usize = 16 << 20;
@@ -40,6 +41,7 @@ impl KeeperSupport {
 
     pub fn enable(&self) {
         self.is_enabled.store(true, Relaxed);
+        tracing::info!("offering ClickHouse Keeper's extensions (keeperExtensions)");
     }
 
     /// Whether the request reads the virtual node, which hides a stored one.
@@ -61,6 +63,16 @@ impl ClientPort {
             connections.sort_unstable();
             connections.into_iter().for_each(|(thread, conn)| self.io[thread].tell(&mut vec![conn]));
         }
+    }
+}
+
+/// These versions have another layout, so the handshake goes on to fail like a wrong password.
+pub(super) fn warn_of_unsupported_handshake(request: &ConnectRequest, peer: SocketAddr) {
+    if matches!(request.protocol_version, 11 | 12) {
+        tracing::warn!(
+            "{peer} uses a handshake that only ClickHouse Keeper supports. Turn off use_xid_64 and \
+             pass_opentelemetry_tracing_context in ClickHouse"
+        );
     }
 }
 

@@ -140,6 +140,7 @@ impl Connection {
     ) -> Result<(), End> {
         let metrics = &port.metrics.io[self.link.thread];
         bump(&metrics.connect_requests, 1);
+        super::keeper::warn_of_unsupported_handshake(&request, self.link.peer);
         let mut deficit = 0;
         if port.options.throttle.tokens > 0 {
             let mut gate = lock(&port.throttle);

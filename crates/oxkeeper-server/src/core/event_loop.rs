@@ -251,6 +251,12 @@ impl<R: CoreReplica + 'static> EventLoop<R> {
         if self.effects.signals.sessions_expired > 0 {
             incidents.journal.expired.fetch_add(take(&mut self.effects.signals.sessions_expired), Relaxed);
         }
+        if let Some((session, bytes)) = self.effects.signals.unloggable_multi.take() {
+            tracing::info!(
+                "session {session}: refused a multi of {bytes} bytes with MarshallingError: it is malformed, or too large \
+                 once its `auth` ACLs are expanded. Send smaller batches, or raise jute.maxbuffer on all servers"
+            );
+        }
         if take(&mut self.began_serving)
             && let Some(service) = incidents.service()
         {

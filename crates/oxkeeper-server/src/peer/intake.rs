@@ -272,7 +272,7 @@ impl FrameDecoder {
         let mut rest = stream.clone();
         while !rest.is_empty() {
             let read = self.reader.read(&rest, shared.options.packet_bytes_max);
-            match read.map_err(|fault| format!("malformed packet: {fault}"))? {
+            match read.map_err(|fault| describe_malformed(&fault.to_string()))? {
                 PacketRead::Partial => break,
                 PacketRead::Whole { packet, consumed } => {
                     identify_learner(link, &packet);
@@ -319,6 +319,12 @@ fn supersedes(packet: &Packet, previous: &CoreEvent) -> bool {
     let (Packet::Ack { zxid: earlier }, Packet::Ack { zxid }) = (previous, packet) else { return false };
     // Counter 0 acknowledges NEWLEADER or UPTODATE.
     earlier.counter() != 0 && earlier.next() == Some(*zxid)
+}
+
+fn describe_malformed(fault: &str) -> String {
+    let advice =
+        if fault.contains("Unreasonable length") { "; use the same jute.maxbuffer on all servers" } else { "" };
+    format!("malformed packet: {fault}{advice}")
 }
 
 /// Names the link after the learner that introduces itself.

@@ -85,6 +85,7 @@ fn parse(viewer: &Viewer, entry: &Value, old: &[Acl]) -> std::result::Result<Acl
         "world" => "the only identity of this scheme is world:anyone",
         "auth" => "auth stands for your own identities, and you are not logged in",
         "ip" => "expected an address or a network, such as ip:10.0.0.0/8",
+        "x509" | "sasl" => "the ID is malformed, or this scheme is not enabled on the server",
         _ => "the server does not know this scheme or does not accept this ID",
     })
 }

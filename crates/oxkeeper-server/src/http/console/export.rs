@@ -1,7 +1,7 @@
 //! A subtree in the format of the shell's `export -R`. Like the shell's, it is not a snapshot.
 
 use super::viewer::Viewer;
-use super::{Query, Result, walk};
+use super::{Query, Result, bad_request, walk};
 use crate::http::response::Failure;
 use axum::http::StatusCode;
 use oxkeeper_export::entry::{Entry, Kind, below};
@@ -50,6 +50,9 @@ pub(super) fn export(viewer: &Viewer, query: &Query) -> Result {
         nodes.push((entry, node.stat()));
         Ok(true)
     })?;
+    if nodes.is_empty() {
+        return Err(bad_request("an ephemeral node cannot be exported, because only its client can create it"));
+    }
     nodes.sort_by(|(a, _), (b, _)| a.path.split('/').cmp(b.path.split('/')));
     nodes.dedup_by(|(a, _), (b, _)| a.path == b.path);
 

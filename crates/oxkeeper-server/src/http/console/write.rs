@@ -9,6 +9,7 @@ use crate::shared::core_queue::CoreEvent;
 use crate::util::clock::Clock;
 use axum::body::Body;
 use axum::http::{Method, StatusCode};
+use oxkeeper_incident::changes::CONSOLE_XIDS;
 use oxkeeper_machine::sync::Arc;
 use oxkeeper_machine::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use oxkeeper_proto::client::{ConnectRequest, MultiResult, ReplyHeader, read_multi_results};
@@ -137,7 +138,8 @@ impl<'a> Session<'a> {
         check_backlog(viewer)?;
         let conn = ConnId(console.writes.next_connection.fetch_add(1, Relaxed));
         let link = Arc::new(ConnectionHandle::new(conn, 0, (viewer.address, 0).into(), Clock::wall()));
-        let mut session = Session { console, viewer, link, id: SessionId::NONE, xid: 0, is_usable: true };
+        let mut session =
+            Session { console, viewer, link, id: SessionId::NONE, xid: CONSOLE_XIDS.start, is_usable: true };
         let request = ConnectRequest {
             protocol_version: 0,
             last_zxid_seen: Zxid::ZERO,
