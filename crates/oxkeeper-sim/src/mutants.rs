@@ -74,7 +74,7 @@ mutants! {
     UsedUpEpochRefused = "used-up-epoch-refused", "a start refuses a log that continues after an exhausted epoch", "1277", 5;
     PassedEpochRefused = "passed-epoch-refused", "a standalone server refuses a log in which 0x100000000 follows 0xffffffff", "1277", 25;
     LockByName = "lock-by-name", "a contender claims a node by its name, whichever session owns it", "Curator 1018", 58;
-    LockForever = "lock-forever", "a holder assumes the lock until its session is known to have ended", "Curator 980", 72;
+    LockForever = "lock-forever", "a holder assumes the lock until its session is known to have ended", "Curator 980", 129;
     LockWhileClosing = "lock-while-closing", "a holder assumes the lock until its close is acknowledged", "", 107;
     LockFenceOfName = "lock-fence-of-name", "the fence is the number in the node's name", "", 4;
     LockAfterEvent = "lock-after-event", "a contender takes the lock when its predecessor goes, without listing the queue again", "", 4;
