@@ -79,7 +79,9 @@ function pathsCard({ rows, window_seconds, growth_seconds }, sortable) {
   const growth = growth_seconds ? `, growth over ${duration(1000 * growth_seconds)}` : "";
   return card(
     "Top paths",
-    muted(`Rates over the last ${duration(1000 * window_seconds)}${growth}. Rows include descendants, except the starting node's.`),
+    muted(
+      `Rates over the last ${duration(1000 * window_seconds)}${growth}. Rows include descendants, except the starting node's.`,
+    ),
     rows.length ? list : empty("pulse", "No activity", "Subtrees appear here when clients use them."),
   );
 }
