@@ -1,4 +1,4 @@
-//! The files in `dataDir/incidents`: bounded lists of JSON lines. They are not synced, and a line that is unreadable is skipped.
+//! The files in `dataDir/.incidents`: bounded lists of JSON lines. They are not synced, and a line that is unreadable is skipped.
 
 use oxkeeper_storage::Disk;
 use oxkeeper_storage::disk::read_all;
@@ -11,7 +11,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-const DIRECTORY: &str = "incidents";
+const DIRECTORY: &str = ".incidents";
 
 /// A session's address and identity on one member.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]

@@ -136,7 +136,7 @@ fn undo_the_delete(trio: &Trio, page: &mut Page, ann: &Client) {
         String::from_utf8(output.stdout).unwrap()
     };
     eventually("the client is on disk", || {
-        std::fs::read_to_string(trio.data(1).join("incidents/clients.jsonl")).is_ok_and(|text| text.contains("ann"))
+        std::fs::read_to_string(trio.data(1).join(".incidents/clients.jsonl")).is_ok_and(|text| text.contains("ann"))
     });
     assert_line(&offline(), &["by:", "as digest:ann"]);
     offline();
@@ -212,7 +212,7 @@ fn the_commands_can_be_disabled() {
     assert_line(&run(server.port, &scratch.0, &["sessions"], b"").refused(), &["incidentCommands=false"]);
     server.stop();
     let names = Command::new("find").arg(&scratch.0).output().unwrap().stdout;
-    assert!(!String::from_utf8(names).unwrap().contains("/incidents"));
+    assert!(!String::from_utf8(names).unwrap().contains("/.incidents"));
 }
 
 #[test]
