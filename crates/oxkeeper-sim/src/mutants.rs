@@ -42,13 +42,13 @@ mutants! {
     EpochBeforeLog = "epoch-before-log", "epochs of a batch are written before its transactions", "4643", 1;
     LostTruncation = "lost-truncation", "TRUNC leaves the log as it is", "2845, 3023", 18;
     TruncatesTooMuch = "truncates-too-much", "TRUNC removes one transaction too many", "", 15;
-    SnapshotBesideLog = "snapshot-beside-log", "a leader's snapshot is installed and the old log stays", "etcd 13766", 329;
+    SnapshotBesideLog = "snapshot-beside-log", "a leader's snapshot is installed and the old log stays", "etcd 13766", 67;
     SnapshotNamedTooLate = "snapshot-named-too-late", "a snapshot is named for the transaction after its last", "etcd 14685", 2;
-    HistoryWithHole = "history-with-hole", "a learner is sent the log without its second transaction", "4925", 9;
+    HistoryWithHole = "history-with-hole", "a learner is sent the log without its second transaction", "4925", 228;
     DiffForSnapshot = "diff-for-snapshot", "a learner that needs a snapshot gets an empty DIFF", "4352", 2;
     RecoveryForgets = "recovery-forgets", "a start drops the last transaction of the log", "4685", 4;
-    EmptyLogRefused = "empty-log-refused", "a log with an incomplete header fails the start", "1621, 2332", 12;
-    LongRecordRefused = "long-record-refused", "the log is read back with a smaller limit than it is written with", "pravega 477", 6;
+    EmptyLogRefused = "empty-log-refused", "a log with an incomplete header fails the start", "1621, 2332", 33;
+    LongRecordRefused = "long-record-refused", "the log is read back with a smaller limit than it is written with", "pravega 477", 15;
     WatchAfterReply = "watch-after-reply", "responses overtake earlier watch events", "etcd 15220", 1;
     EventLost = "event-lost", "every twentieth watch event is lost", "etcd 17529", 2;
     EventTwice = "event-twice", "every twentieth watch event is sent twice", "etcd 18089", 2;
@@ -67,7 +67,7 @@ mutants! {
     VoteWithoutZxid = "vote-without-zxid", "notifications omit the candidate's zxid", "", 1;
     UpToDateEarly = "uptodate-early", "a learner gets UPTODATE instead of NEWLEADER", "4643", 1;
     LimitNotPassedOn = "limit-not-passed-on", "Zab ignores syncLimit for its disk and its peers", "", 110;
-    EarlyAckForgotten = "early-ack-forgotten", "a leader forgets what was acknowledged before NEWLEADER", "3911", 42;
+    EarlyAckForgotten = "early-ack-forgotten", "a leader forgets what was acknowledged before NEWLEADER", "3911", 51;
     StrangerBelieved = "stranger-believed", "an impostor's epoch deposes every leader", "", 5;
     OldListKept = "old-list-kept", "the first membership still counts after file-based changes", "3814, 3829, 3830, 3842", 2;
     PromiseNotCounted = "promise-not-counted", "an ACKEPOCH that requests a snapshot omits its history, so it is not counted", "", 55;
@@ -75,7 +75,7 @@ mutants! {
     PassedEpochRefused = "passed-epoch-refused", "a standalone server refuses a log in which 0x100000000 follows 0xffffffff", "1277", 25;
     LockByName = "lock-by-name", "a contender claims a node by its name, whichever session owns it", "Curator 1018", 58;
     LockForever = "lock-forever", "a holder assumes the lock until its session is known to have ended", "Curator 980", 129;
-    LockWhileClosing = "lock-while-closing", "a holder assumes the lock until its close is acknowledged", "", 107;
+    LockWhileClosing = "lock-while-closing", "a holder assumes the lock until its close is acknowledged", "", 15;
     LockFenceOfName = "lock-fence-of-name", "the fence is the number in the node's name", "", 4;
     LockAfterEvent = "lock-after-event", "a contender takes the lock when its predecessor goes, without listing the queue again", "", 4;
     LockUnwatched = "lock-unwatched", "a contender does not watch its predecessor", "", 4;
@@ -85,7 +85,7 @@ mutants! {
     AckOnceForMany = "ack-once-for-many", "of several transactions that are logged at once the last one is acknowledged", "", 222;
     PingWithoutTable = "ping-without-table", "a learner responds to a PING without a list of sessions", "", 3;
     PingAnsweredEarly = "ping-answered-early", "a learner responds to PINGs before it has acknowledged NEWLEADER", "", 12;
-    TruncBesideLog = "trunc-beside-log", "a leader truncates a learner's log at a transaction that this log does not have", "", 21;
+    TruncBesideLog = "trunc-beside-log", "a leader truncates a learner's log at a transaction that this log does not have", "", 23;
     AcksBackwards = "acks-backwards", "of several transactions that are logged at once the last one is acknowledged first", "", 28;
     LiarKept = "liar-kept", "a link over which the protocol was broken stays open", "", 2;
     MessagesOvertake = "messages-overtake", "every hundredth packet of a link overtakes the one before it", "", 6;
