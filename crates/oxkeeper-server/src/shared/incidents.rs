@@ -76,10 +76,12 @@ impl QueryThreads {
     }
 }
 
+pub(crate) const EACH_PERMISSION: [Perms; 5] = [Perms::READ, Perms::WRITE, Perms::CREATE, Perms::DELETE, Perms::ADMIN];
+
 /// What makes an administrator, when `acl` is that of `/`.
 pub(crate) fn has_all_permissions(options: &Options, acl: &[Acl], ids: &[Id]) -> bool {
     let grants = |permission| auth::allowed(options, Some(acl), permission, ids);
-    [Perms::READ, Perms::WRITE, Perms::CREATE, Perms::DELETE, Perms::ADMIN].into_iter().all(grants)
+    EACH_PERMISSION.into_iter().all(grants)
 }
 
 /// Such as `digest:ann, sasl:ops`. It leaves out addresses and password hashes.

@@ -2,14 +2,13 @@
 
 use super::viewer::{Viewer, existing};
 use super::{Console, Query, Result, bad_request, forbidden, write};
+use crate::shared::incidents::EACH_PERMISSION;
 use axum::body::Body;
 use base64::prelude::{BASE64_STANDARD, Engine};
 use oxkeeper_proto::jute::Writer;
 use oxkeeper_replica::auth;
 use oxkeeper_types::{Acl, AclList, ErrorCode, Id, OpCode, Perms};
 use serde_json::{Value, json};
-
-const EACH_PERMISSION: [Perms; 5] = [Perms::READ, Perms::WRITE, Perms::CREATE, Perms::DELETE, Perms::ADMIN];
 
 pub(super) fn to_json(acl: &[Acl]) -> Value {
     acl.iter().map(|entry| json!({ "scheme": entry.id.scheme, "id": entry.id.id, "perms": entry.perms.0 })).collect()

@@ -3,7 +3,8 @@
 
 use super::nodes::summary;
 use super::viewer::Viewer;
-use super::{Query, Result, bad_request, parse_hex, scan, walk};
+use super::{Query, Result, bad_request, scan, walk};
+use oxkeeper_incident::time::parse_hex;
 use oxkeeper_tree::Node;
 use oxkeeper_types::{Perms, Zxid};
 use serde_json::json;

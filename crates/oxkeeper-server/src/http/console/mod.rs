@@ -165,8 +165,3 @@ fn forbidden(reason: impl ToString) -> Failure {
 fn unavailable(reason: impl ToString) -> Failure {
     Failure::new(StatusCode::SERVICE_UNAVAILABLE, reason)
 }
-
-/// Reads a zxid or a session ID. They travel as text, because JavaScript's numbers have only 53 bits.
-fn parse_hex(text: &str) -> Option<i64> {
-    u64::from_str_radix(text.strip_prefix("0x")?, 16).ok().map(u64::cast_signed)
-}
