@@ -7,9 +7,9 @@ metadata:
   labels:
     app.kubernetes.io/name: oxkeeper
     app.kubernetes.io/instance: one
-    app.kubernetes.io/version: "0.1.1"
+    app.kubernetes.io/version: "0.1.2"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: oxkeeper-0.1.1
+    helm.sh/chart: oxkeeper-0.1.2
 spec:
   maxUnavailable: 1
   selector:
@@ -26,9 +26,9 @@ metadata:
   labels:
     app.kubernetes.io/name: oxkeeper
     app.kubernetes.io/instance: one
-    app.kubernetes.io/version: "0.1.1"
+    app.kubernetes.io/version: "0.1.2"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: oxkeeper-0.1.1
+    helm.sh/chart: oxkeeper-0.1.2
 data:
   zoo.cfg: |
     dataDir=/data
@@ -59,9 +59,9 @@ metadata:
   labels:
     app.kubernetes.io/name: oxkeeper
     app.kubernetes.io/instance: one
-    app.kubernetes.io/version: "0.1.1"
+    app.kubernetes.io/version: "0.1.2"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: oxkeeper-0.1.1
+    helm.sh/chart: oxkeeper-0.1.2
     app.kubernetes.io/component: prometheus
 spec:
   clusterIP: None
@@ -81,9 +81,9 @@ metadata:
   labels:
     app.kubernetes.io/name: oxkeeper
     app.kubernetes.io/instance: one
-    app.kubernetes.io/version: "0.1.1"
+    app.kubernetes.io/version: "0.1.2"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: oxkeeper-0.1.1
+    helm.sh/chart: oxkeeper-0.1.2
 spec:
   type: ClusterIP
   selector:
@@ -101,9 +101,9 @@ metadata:
   labels:
     app.kubernetes.io/name: oxkeeper
     app.kubernetes.io/instance: one
-    app.kubernetes.io/version: "0.1.1"
+    app.kubernetes.io/version: "0.1.2"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: oxkeeper-0.1.1
+    helm.sh/chart: oxkeeper-0.1.2
 spec:
   clusterIP: None
   publishNotReadyAddresses: true
@@ -124,9 +124,9 @@ metadata:
   labels:
     app.kubernetes.io/name: oxkeeper
     app.kubernetes.io/instance: one
-    app.kubernetes.io/version: "0.1.1"
+    app.kubernetes.io/version: "0.1.2"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: oxkeeper-0.1.1
+    helm.sh/chart: oxkeeper-0.1.2
 spec:
   replicas: 3
   serviceName: one-oxkeeper-servers
@@ -167,7 +167,7 @@ spec:
                     app.kubernetes.io/instance: one
       containers:
         - name: oxkeeper
-          image: "oxkeeper:0.1.1"
+          image: "oxkeeper:0.1.2"
           imagePullPolicy: IfNotPresent
           env:
             # The pod with the number 0 is server 1.
@@ -242,9 +242,9 @@ metadata:
   labels:
     app.kubernetes.io/name: oxkeeper
     app.kubernetes.io/instance: one
-    app.kubernetes.io/version: "0.1.1"
+    app.kubernetes.io/version: "0.1.2"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: oxkeeper-0.1.1
+    helm.sh/chart: oxkeeper-0.1.2
 spec:
   selector:
     matchLabels:
@@ -263,9 +263,9 @@ metadata:
   labels:
     app.kubernetes.io/name: oxkeeper
     app.kubernetes.io/instance: one
-    app.kubernetes.io/version: "0.1.1"
+    app.kubernetes.io/version: "0.1.2"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: oxkeeper-0.1.1
+    helm.sh/chart: oxkeeper-0.1.2
 spec:
   selector:
     matchLabels:
