@@ -8,6 +8,7 @@
 //! | PING | leader | Liveness check | PING with the sessions that were active |
 
 mod leader_change;
+mod sessions;
 
 use crate::clients::{MOVED, Upstream};
 use crate::consensus::Consensus;
@@ -15,6 +16,7 @@ use crate::extension::{self, Message, is_transfer_packet};
 use crate::failover::{DisconnectReason, Failover, MOVE_XID};
 use crate::input::Now;
 use crate::keeper;
+use crate::lease::{self, Lease};
 use crate::output::{CloseReason, Effects, Mode, Outputs, PeerOutput};
 use crate::pipeline::flight::{ClientSync, Flight, Origin, Proposed};
 use crate::pipeline::prep::{PrepRequest, Prepared};
@@ -29,6 +31,7 @@ use oxkeeper_tree::{ImageId, Tree};
 use oxkeeper_types::persist::TxnBytes;
 use oxkeeper_types::{ErrorCode, Id, Millis, OpCode, SessionId, Xid, Zxid};
 use oxkeeper_zab::{Durable, Event, Features, Input, LinkEnd, LinkId, Output, RoleChange, Zab, ZabOptions};
+use sessions::WaitingHandshake;
 use std::collections::{BTreeMap, VecDeque};
 
 /// The time without a leader after which read-only clients are served, or one tick if that is longer (ZooKeeper's `QuorumPeer`).
@@ -39,6 +42,9 @@ pub(crate) struct Ensemble {
     consensus: Consensus,
     transfer: Transfer,
     failover: Failover,
+    lease: Lease,
+    /// By due time.
+    handshakes: VecDeque<WaitingHandshake>,
     /// The leader's proposals, decoded on arrival, until Zab has logged them.
     proposals: VecDeque<TxnEntry>,
     /// A tree that replaces ours under the next write lock.
@@ -64,6 +70,8 @@ impl Ensemble {
         Ensemble {
             transfer: Transfer::new(&options),
             failover: Failover::new(keep_connections, &options),
+            lease: Lease::new(&options),
+            handshakes: VecDeque::new(),
             consensus: Consensus::new(Zab::with_features(options, features, durable, now), now),
             proposals: VecDeque::new(),
             replacement: None,
@@ -100,7 +108,8 @@ impl Ensemble {
     // Time
 
     pub fn next_deadline(&self, service: &Service) -> Millis {
-        [self.read_only_at(service), self.transfer.next_deadline(), self.failover.next_deadline()]
+        let (lease, handshake) = (self.lease.next_deadline(&service.clients), self.handshakes.front().map(|h| h.due));
+        [self.read_only_at(service), self.transfer.next_deadline(), self.failover.next_deadline(), lease, handshake]
             .into_iter()
             .flatten()
             .fold(self.zab().next_deadline(), Millis::min)
@@ -115,10 +124,13 @@ impl Ensemble {
 
     pub fn on_tick(&mut self, cx: &mut Step, service: &mut Service) {
         self.drive(cx, service, Input::Tick);
-        if let Err(reason) = self.failover.check(cx.now.monotonic, &service.clients) {
+        self.lease.review(cx, &self.consensus, &mut service.clients);
+        if let Err(reason) = self.failover.check(cx.now.monotonic, &self.consensus, &service.clients) {
             self.disconnect(cx, service, reason);
         }
+        self.respond_to_waiting_handshakes(cx, service);
         if self.read_only_at(service).is_some_and(|at| cx.now.monotonic >= at) {
+            cx.signals.lease_end = Some(lease::UNLIMITED);
             service.clients.serve(Mode::ReadOnly, cx.out);
         }
         if let Some(action) = self.transfer.on_tick(cx, &self.consensus, service) {
@@ -157,9 +169,6 @@ impl Ensemble {
                 out.send_packet(link, packet);
             }
             Output::CloseLink { link, why } => {
-                if why == LinkEnd::Silent {
-                    self.failover.on_silent_peer(cx.now.monotonic);
-                }
                 self.freezes.retain(|waiting| *waiting != link);
                 out.peers.push(PeerOutput::CloseLink { link, why });
             }
@@ -178,7 +187,10 @@ impl Ensemble {
             }
             Output::FreezeImage { link } => self.freezes.push(link),
             Output::ReadHistory { link, after } => out.peers.push(PeerOutput::ReadHistory { link, after }),
-            Output::Members(members) => out.members = Some(members),
+            Output::Members(members) => {
+                self.lease.on_members_changed(cx.now.monotonic);
+                out.members = Some(members);
+            }
             Output::Tell(notice) => out.peers.push(PeerOutput::Tell(notice)),
             Output::LeadershipConfirmed { number } => {
                 flight.confirm(number);
@@ -189,14 +201,18 @@ impl Ensemble {
     }
 
     /// Sets the capability flags in an outgoing handshake packet. An observer master relays neither leader transfers nor
-    /// disk space reports, and Keeper's writes only to a leader that accepts them.
+    /// disk space reports, and Keeper's writes and leases only if its leader supports them.
     fn advertise_capabilities(&self, packet: &mut Packet) {
-        const FLAGS: i32 = extension::TRANSFER | extension::FAILOVER | space::CAPABILITY | keeper::CAPABILITY;
+        const FLAGS: i32 =
+            extension::TRANSFER | extension::FAILOVER | extension::LEASES | space::CAPABILITY | keeper::CAPABILITY;
         match packet {
             Packet::FollowerInfo { info, .. } | Packet::ObserverInfo { info, .. } => {
                 info.protocol_version |= FLAGS | oxkeeper_zab::TRUNCATES_ACROSS_EPOCHS;
             }
             Packet::LeaderInfo { protocol_version, .. } => {
+                if self.zab().leader_link().is_some_and(|leader| self.consensus.supports(leader, extension::LEASES)) {
+                    *protocol_version |= extension::LEASES;
+                }
                 *protocol_version |= match keeper::leader_accepts_envelopes(&self.consensus) {
                     _ if !self.consensus.is_learner() => FLAGS,
                     Some(true) => extension::FAILOVER | keeper::CAPABILITY,
@@ -216,17 +232,19 @@ impl Ensemble {
     fn enter(&mut self, cx: &mut Step, service: &mut Service, role: RoleChange) {
         self.consensus.set_role(role, cx.now.monotonic);
         cx.out.peers.push(PeerOutput::Role { role, epoch_began: self.zab().epoch_began() });
-        if let Err(reason) = self.failover.on_role(cx, &self.consensus, service, role) {
+        if let Err(reason) = self.failover.on_role(cx, &self.consensus, service, role, self.lease.hold_limit()) {
             self.disconnect(cx, service, reason);
         }
         self.transfer.on_role(cx, &self.consensus, &mut service.clients);
         service.clients.on_role(cx, role);
+        self.lease.on_role(cx, &self.consensus, &mut service.clients);
         self.is_config_due |= self.is_synced();
         if let Some(accepts) = keeper::leader_accepts_envelopes(&self.consensus).filter(|_| self.is_synced()) {
             cx.signals.keeper_writes = Some(accepts);
         }
         if role == RoleChange::Looking {
             self.freezes.clear();
+            self.handshakes.clear();
             self.proposals.clear();
             service.flight.give_up();
             service.writes.clear_pending();
@@ -268,7 +286,11 @@ impl Ensemble {
     /// Logs that the session has a new connection, so that every later leader's history shows which ones are stale.
     /// Returns false if the epoch has no zxid left.
     pub fn record_move(&mut self, cx: &mut Step, service: &mut Service, session: SessionId, origin: Origin) -> bool {
-        self.propose_error(cx, service, origin, (session, MOVE_XID), ErrorCode::SessionMoved)
+        let is_logged = self.propose_error(cx, service, origin, (session, MOVE_XID), ErrorCode::SessionMoved);
+        if is_logged {
+            self.note_waiting_handshake(cx.now.monotonic, session, service.flight.last_prepared());
+        }
+        is_logged
     }
 
     fn propose_error(
@@ -346,33 +368,6 @@ impl Ensemble {
         self.propose(cx, service, Origin::Learner(link), &request);
     }
 
-    /// Responses keep their order, because observer masters match them by it. Without zxids the request is dropped.
-    fn on_revalidate(
-        &mut self,
-        cx: &mut Step,
-        service: &mut Service,
-        link: LinkId,
-        session: SessionId,
-        timeout: Millis,
-    ) {
-        let valid = service.clients.sessions().open(session).is_some();
-        if valid {
-            service.clients.sessions_mut().assign(session, timeout, Some(Speaker::Learner(link)), cx.now.monotonic);
-        }
-        let response = Revalidate::Answer { session, valid };
-        if !self.failover.logs_moves() {
-            return cx.out.send_packet(link, Packet::Revalidate(response));
-        }
-        let is_ordered = match valid {
-            true => self.record_move(cx, service, session, Origin::Elsewhere),
-            false => self.next_zxid(cx, service).is_some(),
-        };
-        if is_ordered {
-            service.flight.push_revalidation(link, response);
-            send_syncs(service.flight.released(), &mut service.flight, cx.out);
-        }
-    }
-
     // Packets
 
     pub fn on_peer(&mut self, cx: &mut Step, service: &mut Service, input: Input) {
@@ -399,12 +394,14 @@ impl Ensemble {
                     touched.iter().flatten().for_each(|touch| sessions.touch_global(touch.session, cx.now.monotonic));
                 } else if self.is_synced() {
                     // Before UPTODATE, a ZooKeeper leader expects only acknowledgements.
-                    cx.out.send_packet(link, Packet::Ping { zxid, touched: Some(clients.take_touched()) });
+                    cx.out
+                        .send_packet(link, Packet::Ping { zxid, touched: Some(clients.take_touched(cx.tree, cx.now)) });
+                    self.lease.request_renewal(cx, clients, link);
                 }
                 self.drive(cx, service, Input::Packet { link, packet });
             }
             Packet::Revalidate(Revalidate::Answer { session, valid }) if from_leader => {
-                clients.on_revalidated(cx, session, valid, service.flight.released());
+                clients.on_revalidated(cx, session, valid, &service.flight);
             }
             Packet::Sync { .. } if from_leader && self.failover.on_sync() => {}
             Packet::Sync { .. } if from_leader => match clients.take_forwarded_sync() {

@@ -1,4 +1,4 @@
-//! The messages of leader transfer and failover on the quorum port, and the capability flags that keep them from peers
+//! The messages of leader transfer, failover and leases on the quorum port, and the capability flags that keep them from peers
 //! that would reject them.
 
 use crate::clients::Clients;
@@ -12,6 +12,7 @@ use std::sync::Arc;
 /// Bits of the handshake's protocol version. ZooKeeper only checks that the version is at least 0x10000.
 pub(crate) const TRANSFER: i32 = 0x1;
 pub(crate) const FAILOVER: i32 = 0x2;
+pub(crate) const LEASES: i32 = 0x40;
 /// The op of a REQUEST packet that carries a [`Message`]. The xid is its type, and the body a list of longs.
 const OP: i32 = 0x4f58_0001;
 /// Keeps a message below 1 KiB, whatever the peer's `jute.maxbuffer`.
@@ -20,7 +21,7 @@ pub(crate) const SESSIONS_PER_MESSAGE: usize = 60;
 /// Sessions with their negotiated timeouts.
 pub(crate) type SessionList = Vec<(SessionId, Millis)>;
 
-/// Whether the packet belongs to a leader transfer or a failover.
+/// Whether the packet belongs to a leader transfer, a failover or a lease.
 pub fn is_transfer_packet(packet: &Packet) -> bool {
     matches!(packet, Packet::Request { request, .. } if request.op == OP)
 }
@@ -49,7 +50,22 @@ pub(crate) enum Message {
         attempt: i64,
         applied: Zxid,
     },
+    /// Requests a lease. `sent` is on the learner's clock. All activity before `reported`, on the grantor's clock, has been
+    /// reported.
+    Renew {
+        sent: Millis,
+        reported: Millis,
+    },
+    /// Precedes a claim: the time for which each session stays alive without further activity.
+    Remaining(SessionList),
     // From the leader.
+    /// `end` is on the learner's clock, and `sent` on the grantor's.
+    Grant {
+        end: Millis,
+        sent: Millis,
+    },
+    /// The session's revalidation will succeed once a transaction has committed.
+    SessionAlive(SessionId),
     /// The leader logs session moves. So did the leaders of all established epochs after `after`.
     LogsMoves {
         after: Epoch,
@@ -89,6 +105,10 @@ impl Message {
             Message::Switch { target } => (10, vec![target.0]),
             Message::Claim(sessions) => (11, flatten(sessions)),
             Message::LogsMoves { after } => (12, vec![after.0]),
+            Message::Renew { sent, reported } => (13, vec![sent.0, reported.0]),
+            Message::Grant { end, sent } => (14, vec![end.0, sent.0]),
+            Message::Remaining(sessions) => (15, flatten(sessions)),
+            Message::SessionAlive(session) => (16, vec![session.0]),
         };
         let body = fields.into_iter().flat_map(i64::to_be_bytes).collect();
         let request = Forwarded { session: SessionId::NONE, xid: Xid(kind), op: OP, body };
@@ -112,6 +132,10 @@ impl Message {
             (10, &[target]) => Message::Switch { target: ServerId(target) },
             (11, pairs) => Message::Claim(pairs.chunks(2).map(session).collect::<Option<_>>()?),
             (12, &[after]) => Message::LogsMoves { after: Epoch(after) },
+            (13, &[sent, reported]) => Message::Renew { sent: Millis(sent), reported: Millis(reported) },
+            (14, &[end, sent]) => Message::Grant { end: Millis(end), sent: Millis(sent) },
+            (15, pairs) => Message::Remaining(pairs.chunks(2).map(session).collect::<Option<_>>()?),
+            (16, &[session]) => Message::SessionAlive(SessionId(session)),
             _ => return None,
         })
     }

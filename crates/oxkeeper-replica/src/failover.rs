@@ -11,13 +11,16 @@ use crate::output::Outputs;
 use crate::service::Service;
 use crate::step::Step;
 use oxkeeper_proto::txn::{Txn, TxnEntry};
-use oxkeeper_types::{Epoch, ErrorCode, Millis, Xid};
-use oxkeeper_zab::{LinkId, RoleChange, ZabOptions};
+use oxkeeper_types::{Epoch, ErrorCode, Millis, ServerId, Xid, Zxid};
+use oxkeeper_zab::{LinkId, RoleChange, Zab, ZabOptions};
 
 /// The longest hold, or one tick if that is longer. A connection with a short session timeout is closed earlier.
 pub(crate) fn hold_max(options: &Options) -> Millis {
     Millis(2000).max(options.tick)
 }
+/// How long the other voters get to notice that the leader is gone, before a hold checks that it is.
+const NOTICE_TIME: Millis = Millis(300);
+
 /// The most bytes of requests and transactions that a hold keeps in memory.
 const HOLD_BYTES_MAX: usize = 64 << 20;
 
@@ -37,9 +40,18 @@ pub enum FailoverEvent {
     /// The server has lost its leader, and holds its connections.
     Began,
     /// The connections have resumed, except for `timed_out` ones, whose sessions were too short for the wait.
-    Kept { held: Millis, timed_out: usize },
+    Kept {
+        held: Millis,
+        timed_out: usize,
+    },
     /// All connections were closed, at once or after a hold.
-    Closed { held: Millis, reason: DisconnectReason },
+    Closed {
+        held: Millis,
+        reason: DisconnectReason,
+    },
+    /// The server keeps its role, but has no recent evidence of a quorum. It has closed its connections and refuses new ones.
+    LeaseEnded,
+    LeaseRenewed,
 }
 
 /// Why connections did not survive a change of leader.
@@ -50,12 +62,14 @@ pub enum DisconnectReason {
     Disabled,
     /// The old or the new leader does not log session moves.
     Unsupported,
+    /// No leader was found in time, or none can be.
     Timeout,
     /// The hold has exceeded its byte limit.
     Overflow,
     /// This server's data is being replaced.
     Snapshot,
-    /// Sessions or requests may have reached a leader without this server's knowledge.
+    /// Sessions or requests may have reached a leader without this server's knowledge, or the membership has changed without
+    /// a transaction.
     Uncertain,
     /// This server is stopping, or leads with `leaderServes=no`.
     NotServing,
@@ -65,6 +79,7 @@ pub enum DisconnectReason {
 #[derive(Clone, Copy, Debug)]
 struct Position {
     epoch: Epoch,
+    leader: Option<ServerId>,
     is_observer: bool,
 }
 
@@ -75,6 +90,24 @@ struct Hold {
     /// Where the unanswered requests were sent. The history or the old leader accounts for every move in that epoch.
     left: Position,
     stage: Stage,
+    /// The version of the membership that clients have seen.
+    members: Zxid,
+    /// When to check that this server is not the only one to have lost the leader.
+    check_at: Option<Millis>,
+    /// Its attempts to join that leader again.
+    rejoins: u32,
+}
+
+impl Hold {
+    /// Whether this server can neither replace its leader nor reach it, so that its clients are better off elsewhere.
+    fn is_futile(&self, zab: &Zab) -> bool {
+        let (Some(former), report) = (self.left.leader, zab.report()) else { return false };
+        match report.leader {
+            None => self.rejoins > 0 || zab.cannot_replace(former),
+            Some(leader) if leader != former || leader == report.me || report.epoch.is_some() => false,
+            Some(_) => self.rejoins > 1 || zab.leader_link().is_none(),
+        }
+    }
 }
 
 #[derive(Clone, Copy, PartialEq, Debug)]
@@ -105,15 +138,12 @@ pub(crate) struct Failover {
     silence_max: Millis,
     /// On a learner: when the leader's last packet arrived.
     heard_at: Option<Millis>,
-    /// When a peer last timed out.
-    timed_out_at: Option<Millis>,
     hold: Option<Hold>,
 }
 
 impl Failover {
     pub fn new(is_enabled: bool, options: &ZabOptions) -> Failover {
-        let (position, logged_after, last_known, is_drained, awaits_barrier, heard_at, timed_out_at, hold) =
-            Default::default();
+        let (position, logged_after, last_known, is_drained, awaits_barrier, heard_at, hold) = Default::default();
         let silence_max = Millis(options.tick.0 * i64::from(options.sync_limit));
         Failover {
             is_enabled,
@@ -124,7 +154,6 @@ impl Failover {
             awaits_barrier,
             silence_max,
             heard_at,
-            timed_out_at,
             hold,
         }
     }
@@ -132,10 +161,6 @@ impl Failover {
     #[inline]
     pub fn on_leader_packet(&mut self, now: Millis) {
         self.heard_at = Some(now);
-    }
-
-    pub fn on_silent_peer(&mut self, now: Millis) {
-        self.timed_out_at = Some(now);
     }
 
     /// Whether this server, as the leader, logs session moves.
@@ -147,17 +172,18 @@ impl Failover {
         self.is_drained = is_drained;
     }
 
-    /// Sees each role change before the clients do. An error means that the hold must end.
+    /// Sees each role change before the clients do. An error means that the hold must end. None lasts beyond `hold_limit`.
     pub fn on_role(
         &mut self,
         cx: &mut Step,
         consensus: &Consensus,
         service: &mut Service,
         role: RoleChange,
+        hold_limit: Millis,
     ) -> Result<(), DisconnectReason> {
         let report = consensus.zab().report();
         match (role, report.epoch) {
-            (RoleChange::Looking, _) => self.on_leader_lost(cx, service),
+            (RoleChange::Looking, _) => self.on_leader_lost(cx, consensus, service, hold_limit),
             (RoleChange::Preparing { epoch: None }, _) => {
                 // An established epoch is the currentEpoch of a quorum, so none is newer than a leader's own.
                 let known = self.last_known.filter(|(_, through)| *through >= report.current_epoch);
@@ -167,16 +193,23 @@ impl Failover {
                 self.logged_after.into_iter().for_each(|after| self.on_announcement(epoch, after));
             }
             (_, Some(epoch)) if consensus.is_synced() => {
-                let position = Position { epoch, is_observer: matches!(role, RoleChange::Observing { .. }) };
+                let position = Position {
+                    epoch,
+                    leader: report.leader,
+                    is_observer: matches!(role, RoleChange::Observing { .. }),
+                };
                 self.position = Some(position);
-                return self.on_synced(consensus, position, service.options.leader_serves);
+                return self.on_synced(consensus, position, service);
+            }
+            (RoleChange::Following { leader, .. } | RoleChange::Observing { leader, .. }, _) => {
+                self.hold.iter_mut().for_each(|hold| hold.rejoins += u32::from(hold.left.leader == Some(leader)));
             }
             _ => {}
         }
         Ok(())
     }
 
-    fn on_leader_lost(&mut self, cx: &mut Step, service: &mut Service) {
+    fn on_leader_lost(&mut self, cx: &mut Step, consensus: &Consensus, service: &mut Service, hold_limit: Millis) {
         let (are_moves_logged, is_drained) = (self.logged_after.take().is_some(), std::mem::take(&mut self.is_drained));
         self.awaits_barrier = false;
         let (left, heard_at, now) = (self.position.take(), self.heard_at.take(), cx.now.monotonic);
@@ -185,17 +218,20 @@ impl Failover {
             return;
         }
         let Some(left) = left else { return };
-        // A server that is cut off has responded to pings that the leader never saw. Like ZooKeeper, it must let its
-        // clients go within `syncLimit`, or their sessions expire before they can move.
-        let last_contact =
-            heard_at.unwrap_or(if self.timed_out_at == Some(now) { now - self.silence_max } else { now });
-        let deadline = (now + hold_max(&service.options)).min(last_contact + self.silence_max);
+        // Like ZooKeeper, a server lets its clients go within `syncLimit` of losing the leader, or of the leader losing its
+        // quorum.
+        let limit = heard_at.map_or(hold_limit, |heard| hold_limit.min(heard + self.silence_max));
+        let deadline = limit.min(now + hold_max(&service.options));
         let reason = match () {
             () if !is_drained && !self.is_enabled => DisconnectReason::Disabled,
             () if !is_drained && !are_moves_logged => DisconnectReason::Unsupported,
             () if deadline <= now => DisconnectReason::Timeout,
             () => {
-                self.hold = Some(Hold { since: now, deadline, left, stage: Stage::Electing });
+                // The voters follow the old leader until a transfer reaches them.
+                let check_at = (!is_drained).then_some(now + NOTICE_TIME);
+                let members = consensus.zab().ensemble().version();
+                self.hold =
+                    Some(Hold { since: now, deadline, left, stage: Stage::Electing, members, check_at, rejoins: 0 });
                 service.clients.suspend(cx, service.flight.transactions());
                 return cx.signals.failover_events.push(FailoverEvent::Began);
             }
@@ -215,10 +251,10 @@ impl Failover {
         (self.logged_after, self.last_known) = (Some(after), Some((after, epoch)));
     }
 
-    fn on_synced(&mut self, consensus: &Consensus, now: Position, leader_serves: bool) -> Result<(), DisconnectReason> {
+    fn on_synced(&mut self, consensus: &Consensus, now: Position, service: &Service) -> Result<(), DisconnectReason> {
         let Some(hold) = &mut self.hold else { return Ok(()) };
         let leader = consensus.zab().leader_link();
-        if leader.is_none() && !leader_serves {
+        if leader.is_none() && !service.options.leader_serves {
             return Err(DisconnectReason::NotServing);
         }
         // A leader that logs no moves still remembers those of its own epoch.
@@ -231,6 +267,12 @@ impl Failover {
         }
         // An observer master may still deliver the old requests to this leader.
         if now.epoch == hold.left.epoch && (now.is_observer || hold.left.is_observer) {
+            return Err(DisconnectReason::Uncertain);
+        }
+        // A leader can complete a change from its `.next` file. That fires no watch, and the request would be replayed.
+        let members = consensus.zab().ensemble().version();
+        let is_in_flight = service.flight.transactions().any(|proposed| proposed.prepared.entry.header.zxid == members);
+        if members != hold.members && !is_in_flight && !service.clients.has_deferred(members) {
             return Err(DisconnectReason::Uncertain);
         }
         hold.stage = if leader.is_none() { Stage::Settled } else { Stage::Synced };
@@ -261,6 +303,13 @@ impl Failover {
         if let Some(hold) = self.hold.as_mut().filter(|hold| hold.stage == Stage::Synced) {
             let upstream = consensus.upstream().expect("a synchronised learner has a leader");
             let list = if self.logged_after.is_some() { Message::Claim } else { Message::Connected };
+            // The last reports of activity may have been lost with the link. A new leader renews every session anyway.
+            let is_same_epoch = self.position.is_some_and(|now| now.epoch == hold.left.epoch);
+            if is_same_epoch && consensus.supports(upstream.link, extension::LEASES) {
+                for chunk in clients.sessions().remaining(cx.now.monotonic).chunks(extension::SESSIONS_PER_MESSAGE) {
+                    Message::Remaining(chunk.to_vec()).send(upstream.link, cx.out);
+                }
+            }
             extension::send_sessions(list, clients, upstream.link, cx.out);
             clients.send_barrier(upstream, cx.out);
             (hold.stage, self.awaits_barrier) = (Stage::Claimed, true);
@@ -269,15 +318,17 @@ impl Failover {
     }
 
     pub fn next_deadline(&self) -> Option<Millis> {
-        self.hold.as_ref().map(|hold| hold.deadline)
+        self.hold.as_ref().map(|hold| hold.check_at.map_or(hold.deadline, |at| at.min(hold.deadline)))
     }
 
     /// Checks the limits of the hold.
-    pub fn check(&self, now: Millis, clients: &Clients) -> Result<(), DisconnectReason> {
-        match self.next_deadline() {
-            Some(deadline) if now >= deadline => Err(DisconnectReason::Timeout),
-            Some(_) if clients.suspended_bytes() > HOLD_BYTES_MAX => Err(DisconnectReason::Overflow),
-            _ => Ok(()),
+    pub fn check(&mut self, now: Millis, consensus: &Consensus, clients: &Clients) -> Result<(), DisconnectReason> {
+        let Some(hold) = &mut self.hold else { return Ok(()) };
+        let is_futile = hold.check_at.take_if(|at| now >= *at).is_some() && hold.is_futile(consensus.zab());
+        match () {
+            () if now >= hold.deadline || is_futile => Err(DisconnectReason::Timeout),
+            () if clients.suspended_bytes() > HOLD_BYTES_MAX => Err(DisconnectReason::Overflow),
+            () => Ok(()),
         }
     }
 

@@ -17,6 +17,7 @@
 //! | `ensemble` | Zab's outputs and the quorum packets; absent on a standalone server |
 //! | `transfer` | The phases of a leader transfer |
 //! | `failover` | The hold that keeps connections open through a change of leader |
+//! | `lease` | How long this server may respond to clients without news of a quorum |
 //! | `service` | The components that every server has, which follow |
 //! | `clients` | Connections, session ownership, and held and forwarded requests |
 //! | `pipeline` | Prepared changes, and transactions and syncs in flight |
@@ -35,6 +36,7 @@ mod extension;
 mod failover;
 pub mod input;
 pub mod keeper;
+mod lease;
 mod legacy;
 pub mod namespaces;
 pub mod options;

@@ -43,6 +43,9 @@ pub struct Signals {
     pub unloggable_multi: Option<(SessionId, usize)>,
     /// The number of sessions that this server has expired.
     pub sessions_expired: usize,
+    /// A new monotonic time from which no request may get a response. The I/O layer must store it before it processes
+    /// [`Control::Serve`].
+    pub lease_end: Option<Millis>,
 }
 
 /// Work for the disk, the sockets and the logs. Released programs build it with struct literals: new fields belong in

@@ -262,8 +262,8 @@ impl Replica {
         // A leader has everything from before its epoch, whatever zxids a server without a quorum may have shown.
         let epoch_began = self.ensemble.as_ref().and_then(|ensemble| ensemble.zab().epoch_began());
         let (last, upstream) = (cx.tree.last_processed().max(epoch_began.unwrap_or(Zxid::ZERO)), self.upstream());
-        let Service { clients, options, .. } = &mut self.service;
-        match (clients.on_connect(cx, options, (conn, request), last, upstream), &mut self.ensemble) {
+        let Service { clients, options, flight, .. } = &mut self.service;
+        match (clients.on_connect(cx, options, (conn, request), (last, flight), upstream), &mut self.ensemble) {
             (Some(Admission::CreateSession(write)), _) => self.propose_own(cx, write),
             (Some(Admission::MoveRecord { session, origin }), Some(ensemble)) => {
                 ensemble.record_move(cx, &mut self.service, session, origin);

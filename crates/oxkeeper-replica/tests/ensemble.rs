@@ -3,12 +3,16 @@
 mod cluster;
 #[path = "ensemble/failover.rs"]
 mod failover;
+#[path = "ensemble/leases.rs"]
+mod leases;
 #[path = "ensemble/local_sessions.rs"]
 mod local_sessions;
 #[path = "ensemble/reads.rs"]
 mod reads;
 #[path = "ensemble/reconfiguration.rs"]
 mod reconfiguration;
+#[path = "ensemble/resumption.rs"]
+mod resumption;
 #[path = "ensemble/transfer.rs"]
 mod transfer;
 

@@ -2,6 +2,7 @@
 //!
 //! Invariant: a disk request is output, recorded in [`Disk`] and reflected in the history within one call.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use oxkeeper_proto::txn::proposed_members;
@@ -52,6 +53,8 @@ pub(crate) struct Core {
     pub promised_elsewhere: Epoch,
     /// The number of the latest leadership confirmation round.
     pub confirm_number: u64,
+    /// Voters that have sent a probe on their current election connection, and so do not run ZooKeeper.
+    pub probers: BTreeSet<ServerId>,
 }
 
 impl Core {
@@ -76,6 +79,7 @@ impl Core {
             committed_txn: Zxid::ZERO,
             promised_elsewhere: Epoch(0),
             confirm_number: 0,
+            probers: BTreeSet::new(),
         }
     }
 

@@ -21,6 +21,8 @@ pub(crate) struct Looking {
     /// Voters that follow this server from another round, because it has since stepped down or restarted. They would wait
     /// for `initLimit` although this round needs them, so their connections are refused, as in ZooKeeper.
     pub strays: BTreeSet<ServerId>,
+    /// The leader of each voter whose last notification named one.
+    pub leaders: BTreeMap<ServerId, ServerId>,
 }
 
 #[derive(Clone, Debug)]
@@ -31,7 +33,8 @@ pub(crate) struct Early {
 
 impl Looking {
     pub fn new(since: Millis, begins: Millis) -> Looking {
-        Looking { since, begins: Some(begins), exclusion_ends: None, early: BTreeMap::new(), strays: BTreeSet::new() }
+        let (early, strays, leaders) = Default::default();
+        Looking { since, begins: Some(begins), exclusion_ends: None, early, strays, leaders }
     }
 
     /// Records whether `from` follows this server from another round. If so, closes its link so that it rejoins the

@@ -1,5 +1,6 @@
 //! The entry point: routes each event to the current role, and handles the transitions between roles.
 
+mod notifications;
 mod observers;
 mod oracle;
 #[cfg(test)]
@@ -12,7 +13,7 @@ mod transfer;
 
 use std::collections::BTreeSet;
 
-use oxkeeper_proto::election::{Notification, PeerState};
+use oxkeeper_proto::election::PeerState;
 use oxkeeper_proto::quorum::Packet;
 use oxkeeper_types::ensemble::Ensemble;
 use oxkeeper_types::persist::Persisted;
@@ -123,10 +124,7 @@ impl Zab {
         match input {
             Input::Tick => self.on_tick(now, out),
             Input::Notification { from, notification } => self.on_notification(now, from, notification, out),
-            Input::ElectionLink { peer, up } => {
-                let elected = self.core.election.on_link(now, peer, up, out);
-                self.on_elected(now, elected, out);
-            }
+            Input::ElectionLink { peer, up } => self.on_election_link(now, peer, up, out),
             Input::LeaderConnected { link } => match &mut self.role {
                 Role::Following(follower) => follower.on_connected(&self.core, now, link, out),
                 _ => out.push(Output::CloseLink { link, why: LinkEnd::RoleOver }),
@@ -257,6 +255,14 @@ impl Zab {
     pub fn last_logged(&self) -> Zxid {
         self.core.history.last_logged()
     }
+    /// On an established leader: no later epoch was established before this time, because a quorum still followed it.
+    pub fn led_at(&self) -> Option<Millis> {
+        match &self.role {
+            Role::Leading(leader) => leader.led_at(),
+            _ => None,
+        }
+    }
+
     pub fn confirm_number(&self) -> u64 {
         self.core.confirm_number
     }
@@ -484,29 +490,6 @@ impl Zab {
         self.core.disk.note_silent();
         out.push(Output::Tell(Notice::DiskSilent));
         self.end_role(now, LinkEnd::DiskSilent, out);
-    }
-
-    fn on_notification(&mut self, now: Millis, from: ServerId, notification: Notification, out: &mut Vec<Output>) {
-        let Notification { state, leader, round, .. } = notification;
-        let elected = self.core.election.on_notification(now, from, notification, out);
-        self.on_elected(now, elected, out);
-        match &mut self.role {
-            Role::Leading(leader) => {
-                let verdict = leader.on_peer_state(&self.core, now, from, state == PeerState::Looking);
-                self.settle(now, verdict, out);
-            }
-            Role::Looking(looking) => {
-                let follows_us =
-                    state == PeerState::Following && leader == self.core.me() && self.core.quorums().is_voter(from);
-                let is_astray = round != self.core.election.round() || self.core.health.is_degraded();
-                looking.on_peer_state(from, follows_us && is_astray, out);
-            }
-            Role::Following(follower) if self.core.quorums().is_voter(from) => {
-                let verdict = follower.on_peer_state(&self.core, from, state == PeerState::Looking, leader);
-                self.settle(now, verdict, out);
-            }
-            Role::Following(_) => {}
-        }
     }
 }
 

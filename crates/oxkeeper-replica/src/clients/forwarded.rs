@@ -37,6 +37,10 @@ impl Forwarded {
         self.writes.entry(session).or_default().push_back(origin);
     }
 
+    pub fn has_writes(&self, session: SessionId) -> bool {
+        self.writes.contains_key(&session)
+    }
+
     /// Removes the request that became this transaction, and returns its origin.
     pub fn claim(&mut self, entry: &TxnEntry) -> Origin {
         let session = entry.header.session;
@@ -85,6 +89,10 @@ impl Forwarded {
     /// The handshakes that wait for a revalidation.
     pub fn revalidations(&self) -> impl Iterator<Item = (SessionId, Handshake)> {
         self.revalidations.iter().flat_map(|(session, waiting)| waiting.iter().flatten().map(|open| (*session, *open)))
+    }
+
+    pub fn revalidations_of(&self, session: SessionId) -> Vec<Handshake> {
+        self.revalidations.get(&session).into_iter().flatten().flatten().copied().collect()
     }
 
     /// The handshakes that wait for a new session, by connection.

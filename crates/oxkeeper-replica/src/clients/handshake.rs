@@ -6,7 +6,7 @@ use super::{Clients, OwnWrite, Upstream, is_replicated};
 use crate::input::Now;
 use crate::options::Options;
 use crate::output::{CloseReason, Control, Mode, Outputs};
-use crate::pipeline::flight::Origin;
+use crate::pipeline::flight::{Flight, Origin};
 use crate::session::Speaker;
 use crate::session::connect::{self, Verdict, timeout_ms};
 use crate::step::Step;
@@ -29,12 +29,13 @@ impl Clients {
         cx: &mut Step,
         options: &Options,
         (conn, request): (ConnId, &ConnectRequest),
-        last: Zxid,
+        (last, flight): (Zxid, &Flight),
         upstream: Option<Upstream>,
     ) -> Option<Admission> {
         let read_only = request.read_only;
         let reason = match self.mode {
             Mode::Looking => CloseReason::NotServing,
+            _ if !self.has_lease => CloseReason::NotServing,
             Mode::Leader if !options.leader_serves => CloseReason::NotServing,
             Mode::ReadOnly if read_only != Some(true) => CloseReason::ReadOnlyServer,
             _ => match connect::decide(&self.passwords, options, request, last) {
@@ -43,7 +44,7 @@ impl Clients {
                     return write.map(Admission::CreateSession);
                 }
                 Verdict::Resume { session, timeout } => {
-                    return self.resume_session(cx, session, Handshake { conn, timeout, read_only }, upstream);
+                    return self.resume_session(cx, session, Handshake { conn, timeout, read_only }, flight, upstream);
                 }
                 Verdict::Refuse => {
                     self.refuse(conn, read_only, cx.out);
@@ -62,6 +63,7 @@ impl Clients {
         if self.mode == Mode::ReadOnly {
             // No other server learns of this session, and it ends with its connection.
             self.attach(session, handshake, Zxid::ZERO, cx.now, cx.out);
+            self.establish(session, handshake, cx.out);
         } else if self.sessions.has_local() {
             self.sessions.open_local(conn, session, timeout, cx.now.monotonic);
             self.establish(session, handshake, cx.out);
@@ -81,6 +83,7 @@ impl Clients {
         cx: &mut Step,
         session: SessionId,
         handshake: Handshake,
+        flight: &Flight,
         upstream: Option<Upstream>,
     ) -> Option<Admission> {
         if let Some(upstream) = self.forwards_to(upstream).filter(|_| !self.sessions.is_local(session)) {
@@ -107,14 +110,18 @@ impl Clients {
             });
         } else {
             self.attach(session, handshake, Zxid::ZERO, cx.now, cx.out);
+            self.establish_in_order(session, handshake, flight.last_write_of(session), cx.out);
         }
         None
     }
 
-    /// The leader's response follows the commit of `committed`, which includes this connection's move record.
-    pub fn on_revalidated(&mut self, cx: &mut Step, session: SessionId, is_valid: bool, committed: Zxid) {
+    /// The leader's response follows the commit of this connection's move record, if it logs one.
+    pub fn on_revalidated(&mut self, cx: &mut Step, session: SessionId, is_valid: bool, flight: &Flight) {
         match self.forwarded.pop_revalidation(session) {
-            Some(handshake) if is_valid => self.attach(session, handshake, committed, cx.now, cx.out),
+            Some(handshake) if is_valid => {
+                self.attach(session, handshake, flight.released(), cx.now, cx.out);
+                self.establish_in_order(session, handshake, flight.last_write_of(session), cx.out);
+            }
             Some(Handshake { conn, read_only, .. }) => self.refuse(conn, read_only, cx.out),
             None => {}
         }
@@ -126,7 +133,10 @@ impl Clients {
         match self.sessions.open(session).map(|live| live.speaker) {
             None => self.refuse(handshake.conn, handshake.read_only, out),
             Some(Some(Speaker::Learner(_))) => out.close(handshake.conn, CloseReason::SessionMoved),
-            Some(_) => self.attach(session, handshake, zxid, now, out),
+            Some(_) => {
+                self.attach(session, handshake, zxid, now, out);
+                self.establish(session, handshake, out);
+            }
         }
     }
 
@@ -134,24 +144,36 @@ impl Clients {
         self.counters.sessions_resumed += 1;
         let Handshake { conn, timeout, .. } = handshake;
         self.sessions.attach(Connected { session, conn, timeout }, resumed_at, now.monotonic, out);
-        self.establish(session, handshake, out);
     }
 
-    pub(super) fn establish(
-        &self,
+    /// Lets the connection's requests proceed.
+    pub(super) fn establish(&mut self, session: SessionId, handshake: Handshake, out: &mut Outputs) {
+        let Handshake { conn, timeout, .. } = handshake;
+        self.respond_to_handshake(session, handshake, out);
+        self.resumptions.responded.remove(&conn);
+        out.controls.push(Control::Established { conn, session, timeout });
+    }
+
+    /// Accepts the handshake, unless it already has its response.
+    pub(super) fn respond_to_handshake(
+        &mut self,
         session: SessionId,
         Handshake { conn, timeout, read_only }: Handshake,
         out: &mut Outputs,
     ) {
+        if !self.resumptions.responded.insert(conn) {
+            return;
+        }
         let mut response = connect::accepted(session, timeout, read_only, self.mode == Mode::ReadOnly);
         response.password = self.passwords.issue(session);
         out.send(conn, true, |b| response.write(&mut Writer::new(b)));
-        out.controls.push(Control::Established { conn, session, timeout });
     }
 
     fn refuse(&mut self, conn: ConnId, read_only: Option<bool>, out: &mut Outputs) {
         self.counters.handshakes_refused += 1;
-        out.send(conn, true, |b| ConnectResponse::refused(read_only).write(&mut Writer::new(b)));
+        if !self.resumptions.responded.remove(&conn) {
+            out.send(conn, true, |b| ConnectResponse::refused(read_only).write(&mut Writer::new(b)));
+        }
         out.close(conn, CloseReason::ConnectRefused);
     }
 }

@@ -11,9 +11,11 @@ mod closed;
 mod forwarded;
 mod handshake;
 mod held;
+mod liveness;
 mod local;
 mod relay;
 mod requests;
+mod resumption;
 mod sessions;
 mod suspension;
 #[cfg(test)]
@@ -31,16 +33,17 @@ use crate::output::{CloseReason, Control, Mode, Outputs};
 use crate::pipeline::flight::{ClientSync, Origin};
 use crate::report::Counters;
 use crate::session::connect::timeout_ms;
+use crate::session::leases::Leases;
 use crate::step::Step;
 use bytes::Bytes;
 use forwarded::Forwarded;
 use held::Held;
 use local::LocalRequests;
-use oxkeeper_proto::quorum::SessionTouch;
 use oxkeeper_tree::Tree;
 use oxkeeper_types::{ConnId, ErrorCode, Millis, OpCode, SessionId};
 use oxkeeper_zab::{LinkId, RoleChange};
 use relay::Relay;
+use resumption::Resumptions;
 use sessions::Sessions;
 use std::collections::{BTreeMap, VecDeque};
 use suspension::Suspension;
@@ -107,6 +110,8 @@ pub(crate) struct Clients {
     local: LocalRequests,
     forwarded: Forwarded,
     relay: Relay,
+    resumptions: Resumptions,
+    has_lease: bool,
     /// On a learner: the sessions that were active since the last PING response, with their timeouts.
     touched: BTreeMap<SessionId, Millis>,
     is_paused: bool,
@@ -137,6 +142,8 @@ impl Clients {
             local: LocalRequests::default(),
             forwarded: Forwarded::default(),
             relay: Relay::default(),
+            resumptions: Resumptions::default(),
+            has_lease: true,
             touched: BTreeMap::new(),
             is_paused: false,
             held: Held::default(),
@@ -200,7 +207,7 @@ impl Clients {
             _ => Mode::Looking,
         };
         if role == RoleChange::Looking {
-            self.relay = Relay::default();
+            (self.relay, self.sessions.leases, self.has_lease) = (Relay::default(), Leases::default(), true);
             self.held.take_learner_packets();
         } else if self.is_primary() {
             self.sessions.restart(cx.tree.sessions().iter(), cx.now.monotonic);
@@ -238,7 +245,7 @@ impl Clients {
         conns.dedup();
         conns.into_iter().for_each(|conn| out.close(conn, CloseReason::NotServing));
         self.touched.clear();
-        self.local = LocalRequests::default();
+        (self.local, self.resumptions) = Default::default();
         self.serve(Mode::Looking, out);
     }
 
@@ -300,65 +307,7 @@ impl Clients {
             self.sessions.remove_local(close.session);
         }
         self.forwarded.disconnected(conn);
-    }
-
-    // Liveness
-
-    pub fn touch(&mut self, session: SessionId, now: Now) {
-        self.sessions.touch(session, now.monotonic);
-        if self.role == Role::Learner
-            && let Some(live) = self.sessions.global().get(session)
-        {
-            self.touched.insert(session, live.timeout);
-        }
-    }
-
-    /// The active sessions, for a learner's response to a PING.
-    pub fn take_touched(&mut self) -> Vec<SessionTouch> {
-        let touched = std::mem::take(&mut self.touched).into_iter();
-        touched.map(|(session, timeout)| SessionTouch { session, timeout_ms: timeout_ms(timeout) }).collect()
-    }
-
-    /// Nothing expires during a hold, because a held handshake may be about to resume a session.
-    pub fn expires_global(&self) -> bool {
-        self.is_primary() && !self.is_holding()
-    }
-
-    /// Ends the local sessions that have expired, and returns the global ones, for which the primary proposes a closeSession.
-    pub fn expire(&mut self, cx: &mut Step) -> Vec<SessionId> {
-        if self.is_holding() {
-            self.close_overdue(cx.now, cx.out);
-            return Vec::new();
-        }
-        let local = self.sessions.expire_local(cx.now.monotonic);
-        local.iter().for_each(|session| self.sessions.end(*session, CloseReason::SessionExpired, cx.out));
-        let global = if self.is_primary() { self.sessions.expire_global(cx.now.monotonic) } else { Vec::new() };
-        self.counters.sessions_expired += (local.len() + global.len()) as u64;
-        cx.signals.sessions_expired += local.len() + global.len();
-        global
-    }
-
-    /// Ends a session ahead of its timeout. Returns the closeSession if this server must propose it.
-    pub fn kill(&mut self, cx: &mut Step, session: SessionId, upstream: Option<Upstream>) -> Option<OwnWrite> {
-        if self.is_holding() {
-            return None;
-        }
-        let close = OwnWrite::new(session, OpCode::CloseSession, Bytes::new());
-        match self.forwards_to(upstream) {
-            _ if self.is_local(session) => self.sessions.end(session, CloseReason::SessionExpired, cx.out),
-            // Every leader accepts a closeSession from any of its learners.
-            Some(upstream) if is_replicated(cx.tree, session) => self.forward_own(upstream, close, cx.out),
-            _ => return (self.is_primary() && self.sessions.open(session).is_some()).then_some(close),
-        }
-        None
-    }
-
-    pub fn next_deadline(&self) -> Option<Millis> {
-        if self.is_holding() {
-            return self.next_suspension_deadline();
-        }
-        let global = self.sessions.global().next_deadline().filter(|_| self.is_primary());
-        global.into_iter().chain(self.sessions.next_local_deadline()).min()
+        self.resumptions.responded.remove(&conn);
     }
 }
 

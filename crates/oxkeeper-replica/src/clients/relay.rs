@@ -90,10 +90,6 @@ impl Relay {
         self.owners.entry(session).or_insert(owner);
     }
 
-    pub fn is_owned_by_observer(&self, session: SessionId) -> bool {
-        matches!(self.owners.get(&session), Some(Sender::Observer(_)))
-    }
-
     /// Returns the sender of the request that this packet of the leader responds to.
     pub fn on_response(&mut self, packet: &Packet) -> Option<Sender> {
         match packet {
@@ -131,6 +127,13 @@ impl Clients {
             }
             _ => return false,
         }
+        match packet {
+            Packet::Revalidate(Revalidate::Ask { session, .. }) => self.sessions.leases.hold(observer, *session),
+            Packet::Request { request, .. } if request.op == OpCode::CreateSession.number() => {
+                self.sessions.leases.hold(observer, request.session)
+            }
+            _ => {}
+        }
         let mut packet = packet.clone();
         self.relay.record(Sender::Observer(observer), &mut packet);
         out.send_packet(leader, packet);
@@ -139,15 +142,27 @@ impl Clients {
 
     /// Sees an observer's claim, so that its writes are fenced from the moment that one of these sessions moves.
     pub fn relay_claim(&mut self, observer: LinkId, listed: &[(SessionId, Millis)]) {
-        listed.iter().for_each(|(session, _)| self.relay.adopt(*session, Sender::Observer(observer)));
+        for (session, _) in listed {
+            self.relay.adopt(*session, Sender::Observer(observer));
+            self.sessions.leases.hold(observer, *session);
+        }
+    }
+
+    /// The observer through which the session was last created or resumed, if any.
+    pub fn observer_of(&self, session: SessionId) -> Option<LinkId> {
+        let Some(Sender::Observer(link)) = self.relay.owners.get(&session) else { return None };
+        Some(*link)
     }
 
     /// Returns the observer whose request this packet of the leader responds to.
     pub fn relay_response(&mut self, packet: &Packet, out: &mut Outputs) -> Option<LinkId> {
         let sender = self.relay.on_response(packet);
+        if let Packet::Revalidate(Revalidate::Answer { session, valid: false }) = packet {
+            self.sessions.leases.forget(*session);
+        }
         // The old connection could otherwise outlive the relay's record through a leader transfer.
         if let Packet::Revalidate(Revalidate::Answer { session, .. }) = packet
-            && self.relay.is_owned_by_observer(*session)
+            && self.observer_of(*session).is_some()
         {
             self.sessions.close_moved(&[*session], out);
         }

@@ -282,6 +282,7 @@ impl Clients {
         if let Txn::CloseSession { .. } = entry.txn {
             self.sessions.end(session, reason, out);
         }
+        self.on_session_write(session, entry.header.zxid, now, out);
     }
 
     pub fn respond_to_sync(&mut self, sync: &ClientSync, last_processed: Zxid, out: &mut Outputs) {

@@ -3,6 +3,7 @@
 use super::closed::ClosedSessions;
 use crate::input::Submitted;
 use crate::output::{CloseReason, Outputs};
+use crate::session::leases::Leases;
 use crate::session::tracker::Live;
 use crate::session::{ExpiryBuckets, Speaker, Tracker};
 use hashbrown::HashMap;
@@ -57,6 +58,8 @@ pub(crate) struct Sessions {
     local: Tracker,
     has_local: bool,
     closed: ClosedSessions,
+    /// Those of this server's learners. They last as long as its role.
+    pub(super) leases: Leases,
 }
 
 fn empty_tracker(tick: Millis) -> Tracker {
@@ -66,8 +69,8 @@ fn empty_tracker(tick: Millis) -> Tracker {
 impl Sessions {
     pub(super) fn new(tick: Millis) -> Sessions {
         let (global, local) = (empty_tracker(tick), empty_tracker(tick));
-        let (connections, closed) = Default::default();
-        Sessions { tick, connections, global, local, has_local: false, closed }
+        let (connections, closed, leases) = Default::default();
+        Sessions { tick, connections, global, local, has_local: false, closed, leases }
     }
 
     pub(super) fn enable_local(&mut self) {
@@ -147,9 +150,13 @@ impl Sessions {
     /// Starts tracking a global session, or changes its owner.
     pub fn assign(&mut self, session: SessionId, timeout: Millis, owner: Option<Speaker>, now: Millis) {
         self.global.track(session, timeout, owner, now);
+        if let Some(Speaker::Learner(link)) = owner {
+            self.leases.hold(link, session);
+        }
     }
 
     /// On the leader: gives a learner those of its listed sessions that have no owner, or whose owner's link `is_gone`.
+    /// An open connection does not show that its client is alive, so this renews only a session whose timeout has changed.
     pub fn claim(
         &mut self,
         link: LinkId,
@@ -158,14 +165,42 @@ impl Sessions {
         is_gone: impl Fn(LinkId) -> bool,
     ) {
         for &(session, timeout) in listed {
-            match self.open(session).map(|live| live.speaker) {
-                Some(Some(Speaker::Learner(owner))) if !is_gone(owner) => {}
-                Some(None | Some(Speaker::Learner(_))) => {
-                    self.assign(session, timeout, Some(Speaker::Learner(link)), now)
-                }
+            let Some(&live) = self.open(session) else { continue };
+            self.leases.hold(link, session);
+            match live.speaker {
+                Some(Speaker::Learner(owner)) if !is_gone(owner) => {}
+                None | Some(Speaker::Learner(_)) if live.timeout == timeout => self.global.set_owner(session, link),
+                None | Some(Speaker::Learner(_)) => self.assign(session, timeout, Some(Speaker::Learner(link)), now),
                 _ => {}
             }
         }
+    }
+
+    /// On the leader: a learner that has reconnected reports the time that each of its sessions has left.
+    pub fn take_over(&mut self, link: LinkId, listed: &[(SessionId, Millis)], now: Millis) {
+        for &(session, remaining) in listed {
+            if self.open(session).is_some() {
+                self.global.extend(session, remaining, now);
+                self.leases.take_over(link, session);
+            }
+        }
+        self.global.review_postponed();
+    }
+
+    /// The time that each connected global session has left, as far as this server knows.
+    pub fn remaining(&self, now: Millis) -> Vec<(SessionId, Millis)> {
+        let remaining =
+            |c: Connected| Some((c.session, (self.global.get(c.session)?.deadline - now).clamp(Millis(0), c.timeout)));
+        self.connected().into_iter().filter_map(remaining).collect()
+    }
+
+    /// A learner's lease has changed, so overdue sessions may now expire.
+    pub(super) fn review_postponed(&mut self) {
+        self.global.review_postponed();
+    }
+
+    pub(super) fn conns(&self) -> impl Iterator<Item = ConnId> {
+        self.connections.keys().copied()
     }
 
     /// Makes `conn` the session's owner, and closes the previous connection.
@@ -248,6 +283,7 @@ impl Sessions {
 
     /// Forgets the session and closes its connection.
     pub(super) fn end(&mut self, session: SessionId, reason: CloseReason, out: &mut Outputs) {
+        self.leases.forget(session);
         let Some(conn) = self.tracker_of(session).remove(session).and_then(|live| live.conn()) else { return };
         self.connections.remove(&conn);
         out.close(conn, reason);
@@ -265,7 +301,7 @@ impl Sessions {
     }
 
     pub(super) fn expire_global(&mut self, now: Millis) -> Vec<SessionId> {
-        self.global.expire(now)
+        self.global.expire_unless(now, |session, live| self.leases.protects(session, live.deadline, live.timeout))
     }
 
     pub(super) fn expire_local(&mut self, now: Millis) -> Vec<SessionId> {

@@ -133,6 +133,12 @@ impl Clients {
         self.suspension.as_ref().map_or(0, |suspension| suspension.timed_out)
     }
 
+    /// Whether the transaction `zxid` is deferred.
+    pub fn has_deferred(&self, zxid: Zxid) -> bool {
+        let mut deferred = self.suspension.iter().flat_map(|suspension| &suspension.deferred);
+        deferred.any(|deferred| deferred.proposed.prepared.entry.header.zxid == zxid)
+    }
+
     /// Sends a sync of this server's own. Its response follows the commit of everything that the leader has proposed.
     pub fn send_barrier(&mut self, upstream: Upstream, out: &mut Outputs) {
         self.forward_own(upstream, OwnWrite::new(SessionId::NONE, OpCode::Sync, super::SYNC_BODY), out);
@@ -179,6 +185,7 @@ impl Clients {
         inputs.extend(self.sessions.take_unanswered().into_iter().map(Input::Submit));
         self.held.push_front(inputs);
         self.sessions.rewind_local(cx.tree, cx.now.monotonic);
+        self.end_all_waits(cx.now, cx.out);
         self.serve_role(cx.out);
     }
 }

@@ -3,7 +3,7 @@
 use super::*;
 use crate::failover::MOVE_XID;
 use crate::output::{Effects, PeerOutput};
-use crate::pipeline::flight::Proposed;
+use crate::pipeline::flight::{Flight, Proposed};
 use crate::pipeline::prep::Prepared;
 use oxkeeper_proto::client::ConnectRequest;
 use oxkeeper_proto::quorum::Packet;
@@ -59,12 +59,18 @@ impl Follower {
 
     fn connect(&mut self, conn: u64) -> Vec<String> {
         self.run(|clients, cx| {
-            clients.on_connect(cx, &Options::default(), (ConnId(conn), &resume()), Zxid::ZERO, UPSTREAM)
+            clients.on_connect(
+                cx,
+                &Options::default(),
+                (ConnId(conn), &resume()),
+                (Zxid::ZERO, &Flight::new(Zxid::ZERO)),
+                UPSTREAM,
+            )
         })
     }
 
     fn revalidated(&mut self, is_valid: bool) -> Vec<String> {
-        self.run(|clients, cx| clients.on_revalidated(cx, SESSION, is_valid, cx.tree.last_processed()))
+        self.run(|clients, cx| clients.on_revalidated(cx, SESSION, is_valid, &Flight::new(cx.tree.last_processed())))
     }
 
     fn submit(&mut self, conn: u64, xid: i32) -> Vec<String> {
@@ -250,7 +256,7 @@ fn moved_session_loses_its_connection_and_its_write_in_a_suspension() {
 fn own_move_record_does_not_make_a_connection_stale() {
     let mut follower = Follower::new();
     follower.connect(2);
-    follower.run(|clients, cx| clients.on_revalidated(cx, SESSION, true, Zxid(1)));
+    follower.run(|clients, cx| clients.on_revalidated(cx, SESSION, true, &Flight::new(Zxid(1))));
     follower.commit(MOVE_XID.0);
     assert_eq!(follower.suspend(), ["serve Looking"]);
 }

@@ -27,6 +27,15 @@ impl Ensemble {
             (Message::Claim(listed), None) if self.consensus.serves_learner(link) => {
                 service.clients.sessions_mut().claim(link, &listed, cx.now.monotonic, |owner| !zab.has_link(owner));
             }
+            (
+                message @ (Message::Renew { .. }
+                | Message::Grant { .. }
+                | Message::Remaining(_)
+                | Message::SessionAlive(_)),
+                _,
+            ) => {
+                return self.on_lease_message(cx, service, link, message);
+            }
             (message, _) => {
                 let Ok(action) = self.transfer.on_message(cx, &self.consensus, service, link, message) else {
                     return false;
@@ -88,6 +97,7 @@ impl Ensemble {
         match action {
             Action::Switch { leader, is_drained } => {
                 self.failover.set_drained(is_drained);
+                self.lease.on_transfer(&self.consensus);
                 self.drive(cx, service, Event::SwitchLeader { leader });
             }
             Action::AbandonSwitch => self.drive(cx, service, Event::AbandonSwitch),

@@ -155,6 +155,17 @@ impl Flight {
     pub(crate) fn transactions(&self) -> impl Iterator<Item = &Proposed> {
         self.txns.iter()
     }
+    /// The session's last transaction that is not applied yet, apart from move records.
+    pub(crate) fn last_write_of(&self, session: SessionId) -> Option<Zxid> {
+        let mut entries = self.txns.iter().map(|proposed| &proposed.prepared.entry);
+        let last = entries.rfind(|entry| entry.header.session == session && !crate::is_move_record(entry));
+        last.map(|entry| entry.header.zxid)
+    }
+
+    pub(crate) fn has_revalidations(&self) -> bool {
+        self.learner_syncs.iter().any(|sync| matches!(sync.origin.1, Packet::Revalidate(_)))
+    }
+
     /// The disk (or the quorum) has everything through `zxid`.
     pub fn release(&mut self, zxid: Zxid) {
         assert!(zxid <= self.last_prepared, "commit of {zxid} ahead of {}, the last one in flight", self.last_prepared);

@@ -2,6 +2,7 @@
 //! is, in the tree.
 
 pub mod connect;
+pub(crate) mod leases;
 pub mod tracker;
 
 pub use tracker::{ExpiryBuckets, Speaker, Tracker};

@@ -3,14 +3,14 @@
 //! Deadlines are rounded up to the next tick, and the core learns of activity up to [`TOUCH_DELAY_MS_MAX`] late. An
 //! idle session therefore expires at most one tick plus that delay after its timeout, and ends when its closeSession
 //! commits. A session that was active in time on this server never expires, provided that the threads run. Learners
-//! report activity in their PING responses, half a tick later or more on a slow link. As in ZooKeeper, that delay can
-//! expire a session whose client was active in time.
+//! report activity in their PING responses, and a session that waits for such a report stays overdue in its bucket.
 
 use hashbrown::{HashMap, HashSet};
 use oxkeeper_types::limits::TOUCH_DELAY_MS_MAX;
 use oxkeeper_types::{ConnId, ErrorCode, Millis, SessionId};
 use oxkeeper_zab::LinkId;
 use std::collections::BTreeMap;
+use std::ops::Bound;
 
 type Hasher = foldhash::fast::FixedState;
 
@@ -61,13 +61,16 @@ pub struct Tracker {
     sessions: HashMap<SessionId, Live, Hasher>,
     /// Deadline, a multiple of the tick, to the sessions that expire there.
     buckets: BTreeMap<Millis, HashSet<SessionId, Hasher>>,
+    /// The buckets up to this deadline hold only sessions whose expiry was postponed.
+    postponed_through: Option<Millis>,
 }
 
 impl Tracker {
     /// Gives every known session its full timeout, as a server does when it starts or becomes the leader.
     pub fn new(tick: Millis, known: impl Iterator<Item = (SessionId, Millis)>, now: Millis) -> Tracker {
         assert!(tick.0 > 0, "tick of {} ms", tick.0);
-        let mut tracker = Tracker { tick, sessions: HashMap::default(), buckets: BTreeMap::new() };
+        let mut tracker =
+            Tracker { tick, sessions: HashMap::default(), buckets: BTreeMap::new(), postponed_through: None };
         for (session, timeout) in known {
             tracker.track(session, timeout, None, now);
         }
@@ -99,11 +102,30 @@ impl Tracker {
     /// Renews a session, unless it is unknown or closing.
     pub fn touch(&mut self, session: SessionId, now: Millis) {
         let Some(live) = self.sessions.get(&session).filter(|live| !live.closing).copied() else { return };
-        let deadline = self.bucket(now + live.timeout);
-        if deadline != live.deadline {
-            self.leave_bucket(session, live.deadline);
+        self.move_deadline(session, live.deadline, self.bucket(now + live.timeout));
+    }
+
+    /// Keeps a session alive for at least `remaining`, or for its timeout if that is shorter.
+    pub(crate) fn extend(&mut self, session: SessionId, remaining: Millis, now: Millis) {
+        let Some(live) = self.sessions.get(&session).filter(|live| !live.closing && remaining.0 > 0).copied() else {
+            return;
+        };
+        let deadline = self.bucket(now + remaining.min(live.timeout));
+        self.move_deadline(session, live.deadline, deadline.max(live.deadline));
+    }
+
+    /// Gives a session to a learner without renewing it.
+    pub(crate) fn set_owner(&mut self, session: SessionId, link: LinkId) {
+        if let Some(live) = self.sessions.get_mut(&session) {
+            (live.former, live.speaker) = (live.conn(), Some(Speaker::Learner(link)));
+        }
+    }
+
+    fn move_deadline(&mut self, session: SessionId, from: Millis, deadline: Millis) {
+        if deadline != from {
+            self.leave_bucket(session, from);
             self.buckets.entry(deadline).or_default().insert(session);
-            self.sessions.get_mut(&session).expect("looked up above").deadline = deadline;
+            self.sessions.get_mut(&session).expect("the session is known").deadline = deadline;
         }
     }
 
@@ -142,14 +164,24 @@ impl Tracker {
 
     /// Marks the expired sessions as closing and returns each of them once, by deadline and ID.
     pub fn expire(&mut self, now: Millis) -> Vec<SessionId> {
+        self.expire_unless(now, |_, _| false)
+    }
+
+    /// As [`Tracker::expire`], but postpones the protected sessions until [`Tracker::review_postponed`].
+    pub(crate) fn expire_unless(
+        &mut self,
+        now: Millis,
+        is_protected: impl Fn(SessionId, &Live) -> bool,
+    ) -> Vec<SessionId> {
         let mut due = Vec::new();
-        while let Some(bucket) = self.buckets.first_entry() {
-            if *bucket.key() + Millis(TOUCH_DELAY_MS_MAX) > now {
-                break;
-            }
-            let start = due.len();
-            due.extend(bucket.remove());
+        while let Some(deadline) = self.next_bucket().filter(|deadline| *deadline + Millis(TOUCH_DELAY_MS_MAX) <= now) {
+            let (start, bucket) = (due.len(), self.buckets.get_mut(&deadline).expect("found above"));
+            due.extend(bucket.extract_if(|session| !is_protected(*session, &self.sessions[session])));
             due[start..].sort_unstable();
+            if bucket.is_empty() {
+                self.buckets.remove(&deadline);
+            }
+            self.postponed_through = Some(deadline);
         }
         due.retain(|session| {
             let live = self.sessions.get_mut(session).expect("a session in a bucket is known");
@@ -162,7 +194,17 @@ impl Tracker {
 
     /// When [`Tracker::expire`] has something to do next.
     pub fn next_deadline(&self) -> Option<Millis> {
-        self.buckets.first_key_value().map(|(deadline, _)| *deadline + Millis(TOUCH_DELAY_MS_MAX))
+        self.next_bucket().map(|deadline| deadline + Millis(TOUCH_DELAY_MS_MAX))
+    }
+
+    /// Makes the postponed sessions due again.
+    pub(crate) fn review_postponed(&mut self) {
+        self.postponed_through = None;
+    }
+
+    fn next_bucket(&self) -> Option<Millis> {
+        let after = self.postponed_through.map_or(Bound::Unbounded, Bound::Excluded);
+        self.buckets.range((after, Bound::Unbounded)).next().map(|(deadline, _)| *deadline)
     }
 
     /// Deadlines with their sessions in order, for `dump`.

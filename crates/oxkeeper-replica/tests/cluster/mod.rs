@@ -1,5 +1,5 @@
-//! Servers in one thread, with ordered links, instant disks and a clock that advances when they are idle. The only
-//! fault is a stopped server; the simulator covers the rest.
+//! Servers in one thread, with ordered links, instant disks and a clock that advances when they are idle. The
+//! faults are stopped servers, lost packets and stalled disks; the simulator covers the rest.
 
 use bytes::Bytes;
 use oxkeeper_proto::client::{ConnectRequest, ConnectResponse, ReplyHeader};
@@ -89,6 +89,12 @@ pub struct Cluster {
     pub frozen: Option<i64>,
     /// A server that receives nothing from its peers.
     pub isolated: Option<i64>,
+    /// Pairs of servers between which everything is lost, including the end of a connection.
+    pub partitioned: Vec<(i64, i64)>,
+    /// Pairs of servers whose quorum connections are refused.
+    pub refused: Vec<(i64, i64)>,
+    /// While `Some`, it collects the disks' completions.
+    stalled: Option<Vec<(i64, Event)>>,
 }
 
 pub fn ensemble(voters: i64, observers: i64) -> Ensemble {
@@ -123,6 +129,9 @@ impl Cluster {
             legacy: Vec::new(),
             frozen: None,
             isolated: None,
+            partitioned: Vec::new(),
+            refused: Vec::new(),
+            stalled: None,
         }
     }
 
@@ -199,8 +208,24 @@ impl Cluster {
         self.events.push_back((at, Event::Input(Input::Peer(ZabInput::LinkClosed { link }))));
     }
 
+    /// Silently separates two groups of servers.
+    pub fn partition(&mut self, some: &[i64], others: &[i64]) {
+        self.partitioned.extend(some.iter().flat_map(|a| others.iter().flat_map(move |b| [(*a, *b), (*b, *a)])));
+    }
+
+    pub fn stall_disks(&mut self) {
+        self.stalled = Some(Vec::new());
+    }
+
+    pub fn resume_disks(&mut self) {
+        self.events.extend(self.stalled.take().expect("the disks are stalled"));
+    }
+
     fn break_link(&mut self, link: LinkId) {
         if let Some((other, there)) = self.links.remove(&link) {
+            if self.partitioned.contains(&(self.owners[&link], other)) {
+                return;
+            }
             self.links.remove(&there);
             let closed = Input::Peer(ZabInput::LinkClosed { link: there });
             self.events.push_back((other, Event::Input(closed)));
@@ -246,6 +271,9 @@ impl Cluster {
     fn deliver(&mut self, id: i64, event: Event) {
         if !self.servers.get(&id).is_some_and(|s| s.up) {
             return;
+        }
+        if let (Event::Input(Input::Persisted(_)), Some(stalled)) = (&event, &mut self.stalled) {
+            return stalled.push((id, event));
         }
         match event {
             Event::Input(input) => {
@@ -367,7 +395,18 @@ impl Cluster {
 
     fn peer(&mut self, id: i64, output: PeerOutput) {
         let me = ServerId(id);
+        let recipient = match &output {
+            PeerOutput::Notify { to, .. } | PeerOutput::Ask { to, .. } | PeerOutput::DialLeader { leader: to } => {
+                Some(to.0)
+            }
+            PeerOutput::Send { link, .. } => self.links.get(link).map(|(other, _)| *other),
+            _ => None,
+        };
         match output {
+            _ if recipient.is_some_and(|to| self.partitioned.contains(&(id, to))) => {}
+            PeerOutput::DialLeader { leader } if self.refused.contains(&(id, leader.0)) => {
+                // The I/O layer is still retrying.
+            }
             PeerOutput::Notify { to, notification } | PeerOutput::Ask { to, notification } => {
                 let input = Input::Peer(ZabInput::Notification { from: me, notification });
                 self.events.push_back((to.0, Event::Input(input)));

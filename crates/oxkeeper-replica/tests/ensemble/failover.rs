@@ -1,11 +1,12 @@
 //! Connections that stay open when the leader is lost, and the cases in which they close.
 
 use super::*;
+use oxkeeper_proto::election::{Notification, PeerState};
 use oxkeeper_proto::jute::Writer;
 use oxkeeper_replica::{DisconnectReason, FailoverEvent};
 use std::cell::Cell;
 
-fn keeping(voters: i64, observers: i64, configure: impl Fn(&mut Cluster, i64)) -> (Cluster, i64) {
+pub fn keeping(voters: i64, observers: i64, configure: impl Fn(&mut Cluster, i64)) -> (Cluster, i64) {
     let mut c = Cluster::new(voters, observers);
     for id in 1..=voters + observers {
         c.keep_connections = true;
@@ -21,7 +22,7 @@ fn keeping(voters: i64, observers: i64, configure: impl Fn(&mut Cluster, i64)) -
     (c, leader)
 }
 
-fn write(c: &mut Cluster, id: i64, conn: ConnId, xid: i32) {
+pub fn write(c: &mut Cluster, id: i64, conn: ConnId, xid: i32) {
     c.send(id, conn, xid, SET, |w| SetDataRequest { path: "/".into(), data: None, version: -1 }.write(w));
 }
 
@@ -48,7 +49,7 @@ fn deliver(c: &mut Cluster, events: usize) {
     c.run_until("the events", |c| c.is_idle() || left.replace(left.get().saturating_sub(1)) == 0);
 }
 
-fn close_reason(c: &mut Cluster, id: i64, conn: ConnId) -> DisconnectReason {
+pub fn close_reason(c: &mut Cluster, id: i64, conn: ConnId) -> DisconnectReason {
     c.run_until("the close", |c| c.got(id, conn).contains(&Got::Closed));
     match c.servers[&id].signals.failover_events.last() {
         Some(FailoverEvent::Closed { reason, .. }) => *reason,
@@ -214,10 +215,55 @@ fn isolated_server_responds_to_nothing_and_closes_at_the_deadline() {
     let conn = c.client(1);
     write(&mut c, 1, conn, 1);
     deliver(&mut c, 2);
-    [2, leader].into_iter().for_each(|id| c.kill(id));
+    c.frozen = Some(2);
+    c.kill(leader);
     let lost_at = c.now.monotonic;
     assert_eq!(close_reason(&mut c, 1, conn), DisconnectReason::Timeout);
     assert_eq!((c.got(1, conn), c.now.monotonic - lost_at), (&[Got::Closed][..], Millis(2000)));
+}
+
+#[test]
+fn hold_ends_early_if_the_leader_can_be_neither_reached_nor_replaced() {
+    let faults: [fn(&mut Cluster); 3] = [
+        |c| {
+            c.refused = vec![(1, 3)];
+            c.cut(1, 3);
+        },
+        |c| {
+            c.partition(&[1], &[3]);
+            c.cut(1, 3);
+        },
+        |c| [2, 3].into_iter().for_each(|id| c.kill(id)),
+    ];
+    for (n, fault) in faults.into_iter().enumerate() {
+        let (mut c, _) = keeping(3, 0, |_, _| {});
+        let conn = c.client(1);
+        c.run_until("delivery", Cluster::is_idle);
+        fault(&mut c);
+        let lost_at = c.now.monotonic;
+        assert_eq!(close_reason(&mut c, 1, conn), DisconnectReason::Timeout);
+        assert_eq!(c.now.monotonic - lost_at, Millis(300), "fault {n}");
+    }
+}
+
+#[test]
+fn membership_that_changes_without_a_transaction_closes_connections() {
+    let (mut c, leader) = keeping(3, 0, |c, _| c.options.reconfig_enabled = true);
+    let conn = c.client(1);
+    c.run_until("delivery", Cluster::is_idle);
+    c.kill(leader);
+    c.run_until("the election", |c| c.mode(1) == Mode::Looking && c.mode(2) == Mode::Looking);
+    // Server 2 learns of a membership whose transaction no log has.
+    let mut next = cluster::ensemble(3, 1);
+    next.set_version(Zxid(c.servers[&2].state.tree.last_processed().0 + 1));
+    let (zxid, peer_epoch, config) = (Zxid::NONE, oxkeeper_types::Epoch(1), Some(next.to_string()));
+    let from = oxkeeper_types::ServerId(leader);
+    let notification =
+        Notification { state: PeerState::Looking, leader: from, zxid, round: 1, peer_epoch, version: 2, config };
+    c.input(2, Input::Peer(ZabInput::Notification { from, notification }));
+    assert_eq!(close_reason(&mut c, 1, conn), DisconnectReason::Uncertain);
+    c.run_until("the new leader", |c| c.mode(1) == Mode::Follower);
+    assert_eq!(c.servers[&1].state.tree.node("/zookeeper/config").unwrap().stat().mzxid, next.version());
 }
 
 #[test]

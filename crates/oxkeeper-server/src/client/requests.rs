@@ -68,6 +68,7 @@ impl Connection {
     ) -> Result<usize, End> {
         let start = port.serving.clock.micros();
         let now = to_millis(start);
+        let has_lease = port.serving.mode.has_lease(now);
         scratch.sampler.advance(start);
         let mut reading = Reading::default();
         let (mut consumed, submitted_before) = (self.protocol.keeper.discard(bytes.len()), scratch.submitted.len());
@@ -86,6 +87,8 @@ impl Connection {
                 Err(error) => break Err(self.reject(port, &error)),
             };
             let done = match message {
+                // The core closes the connection, or wakes it if the lease is renewed first.
+                Message::Request(_) | Message::Oversized(_) if !has_lease => Ok(false),
                 Message::Request(request) => self.take_request(port, scratch, request, now, &mut reading, out),
                 Message::Oversized(_) if !self.admit(port, scratch) => Ok(false),
                 Message::Oversized(frame) => {

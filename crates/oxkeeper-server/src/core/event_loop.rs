@@ -382,6 +382,12 @@ impl<R: CoreReplica + 'static> EventLoop<R> {
         if let Some(accepts_writes) = signals.keeper_writes.take() {
             share.port.on_new_leader(accepts_writes);
         }
+        if let Some(end) = signals.lease_end.take()
+            && share.serving.mode.set_lease_end(end) <= share.serving.clock.monotonic()
+        {
+            // Requests may have waited since the previous lease ended.
+            links.iter().for_each(|(conn, link)| dirty[link.thread].push(*conn));
+        }
         for control in &out.controls {
             let (conn, notice) = match *control {
                 Control::Established { conn, session, timeout } => (conn, Notice::Established { session, timeout }),

@@ -4,7 +4,10 @@ use crate::shared::history::History;
 use crate::shared::state::SharedState;
 use crate::util::clock::Clock;
 use crate::util::lock::lock;
-use oxkeeper_machine::sync::atomic::{AtomicBool, AtomicU8, Ordering::Relaxed};
+use oxkeeper_machine::sync::atomic::{
+    AtomicBool, AtomicI64, AtomicU8,
+    Ordering::{Relaxed, SeqCst},
+};
 use oxkeeper_machine::sync::{Arc, Mutex};
 use oxkeeper_replica::output::Mode;
 use oxkeeper_replica::state::WatchAccess;
@@ -63,6 +66,7 @@ impl ServerState {
             _ if self.is_stopping() => Err(NotServing::Stopping),
             Mode::Looking => Err(NotServing::NoLeader),
             Mode::ReadOnly if self.history.member.is_excluded.load(Relaxed) => Err(NotServing::OtherHistory),
+            _ if !self.mode.has_lease(self.clock.monotonic()) => Err(NotServing::NoLease),
             _ if self.history.member.is_withheld.load(Relaxed) => Err(NotServing::DigestMismatch),
             Mode::Leader if !self.options.leader_serves => Err(NotServing::DedicatedLeader),
             Mode::Standalone | Mode::Leader | Mode::Follower | Mode::Observer | Mode::ReadOnly => Ok(()),
@@ -81,6 +85,8 @@ pub(crate) enum NotServing {
     Stopping,
     #[error("this server is not serving clients until it has joined a quorum")]
     NoLeader,
+    #[error("this server is not serving clients until it hears from a quorum again")]
+    NoLease,
     #[error("this server is the leader and does not serve clients (leaderServes=no)")]
     DedicatedLeader,
     #[error("this server's data belongs to another history than its peers'; see its log")]
@@ -94,11 +100,17 @@ pub(crate) enum NotServing {
 pub struct SharedMode {
     current: AtomicU8,
     has_synchronised: AtomicBool,
+    /// On the monotonic clock. I/O threads check it themselves, because the core may be blocked.
+    lease_end: AtomicI64,
 }
 
 impl SharedMode {
     pub fn new(mode: Mode) -> SharedMode {
-        let shared = SharedMode { current: AtomicU8::default(), has_synchronised: AtomicBool::new(false) };
+        let shared = SharedMode {
+            current: AtomicU8::default(),
+            has_synchronised: AtomicBool::new(false),
+            lease_end: AtomicI64::new(i64::MAX),
+        };
         shared.set(mode);
         shared
     }
@@ -108,6 +120,16 @@ impl SharedMode {
         }
         self.current.store(mode as u8, Relaxed);
     }
+    #[inline]
+    pub(crate) fn has_lease(&self, now: Millis) -> bool {
+        now.0 < self.lease_end.load(SeqCst)
+    }
+
+    /// Returns the previous end.
+    pub(crate) fn set_lease_end(&self, end: Millis) -> Millis {
+        Millis(self.lease_end.swap(end.0, SeqCst))
+    }
+
     /// Whether the server has synchronised with a quorum since it started.
     pub(crate) fn has_synchronised(&self) -> bool {
         self.has_synchronised.load(Relaxed)

@@ -147,6 +147,11 @@ impl Election {
         voter == self.electorate.me() || self.links.is_up(voter)
     }
 
+    /// Whether the election connection to `voter` was closed or refused.
+    pub(crate) fn is_refused(&self, voter: ServerId) -> bool {
+        self.links.is_down(voter)
+    }
+
     /// The role has ended, but the next round must wait for a history replacement or an observer's pause. Until then this
     /// server reports neither the old leader nor a candidate.
     pub fn leave(&mut self) {

@@ -4,6 +4,9 @@
 //! they wait for `syncLimit`.
 //!
 //! A probe is a LOOKING notification without a vote. ZooKeeper servers respond to probes but send none.
+//!
+//! No voter leaves early while a ZooKeeper server is in an election. That server could win it, and would expire the sessions
+//! of the old leader's clients sooner than after an election at `syncLimit`.
 
 use std::collections::BTreeSet;
 
@@ -17,6 +20,8 @@ pub(super) struct Suspicion {
     probed: Option<Millis>,
     /// Voters that are in an election or follow another leader.
     without: BTreeSet<ServerId>,
+    /// Those that are in an election.
+    looking: BTreeSet<ServerId>,
 }
 
 impl Suspicion {
@@ -31,13 +36,25 @@ impl Suspicion {
 
     /// Returns whether a quorum has lost the leader. Never true before the first probe: a process that was paused may still
     /// have unread packets from the leader.
-    pub(super) fn on_peer_state(&mut self, core: &Core, from: ServerId, is_with_leader: bool) -> bool {
+    pub(super) fn on_peer_state(
+        &mut self,
+        core: &Core,
+        from: ServerId,
+        is_looking: bool,
+        is_with_leader: bool,
+    ) -> bool {
+        if is_looking {
+            self.looking.insert(from);
+        } else {
+            self.looking.remove(&from);
+        }
         if is_with_leader {
             self.without.remove(&from);
         } else {
             self.without.insert(from);
         }
         let is_without = |voter| voter == core.me() || self.without.contains(&voter);
-        self.probed.is_some() && core.quorums().contains_where(is_without)
+        let may_leave = core.election.observes() || self.looking.is_subset(&core.probers);
+        self.probed.is_some() && may_leave && core.quorums().contains_where(is_without)
     }
 }

@@ -65,6 +65,11 @@ impl Leader {
         for link in links {
             self.send_up_to_date(link, now, out);
         }
+        self.update_led_at(core, now);
+        if self.led_at + core.half_tick() < now {
+            // The synchronisation took long, so the lease needs newer evidence at once.
+            self.next_check = now;
+        }
     }
 
     /// From UPTODATE on, the learner serves clients, acknowledges proposals and responds to PING.
@@ -254,7 +259,7 @@ impl Leader {
     }
 
     fn begin_confirmation(&mut self, core: &Core, out: &mut Vec<Output>) {
-        self.send_pings(core, out);
+        self.send_pings(core, None, out);
         for learner in self.learners.values_mut() {
             if let State::Broadcast(progress) = &mut learner.state {
                 progress.round_begins();
@@ -286,12 +291,13 @@ impl Leader {
         }
     }
 
-    pub(super) fn send_pings(&mut self, core: &Core, out: &mut Vec<Output>) {
+    /// `now` is set for the periodic PINGs, whose responses renew the lease.
+    pub(super) fn send_pings(&mut self, core: &Core, now: Option<Millis>, out: &mut Vec<Output>) {
         let Phase::Broadcast(Broadcast { epoch, .. }) = self.phase else { return };
         let zxid = core.history.last_logged().max(Zxid::new(epoch, 0));
         for (link, learner) in &mut self.learners {
             if let State::Broadcast(progress) = &mut learner.state {
-                progress.ping_sent();
+                progress.ping_sent(now);
                 send(*link, Packet::Ping { zxid, touched: None }, out);
             }
         }

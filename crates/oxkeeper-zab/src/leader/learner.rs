@@ -1,5 +1,7 @@
 //! The leader's state for one learner: its phase, and its outstanding ACKs and PING responses.
 
+use std::collections::VecDeque;
+
 use oxkeeper_types::{Millis, ServerId, Zxid};
 
 use crate::misbehaved::Misbehaved;
@@ -12,6 +14,9 @@ pub(super) struct Learner {
     pub truncates_across_epochs: bool,
     /// The time of the last packet or change of state.
     pub heard: Millis,
+    /// From the ACK of NEWLEADER on: the learner still followed this leader at this time. It is when the packet that it
+    /// responded to was sent, because a response can be delayed for any time.
+    pub followed_at: Millis,
     /// The highest ACK, which covers all earlier proposals. ZooKeeper 3.8 acknowledges outstanding proposals before
     /// NEWLEADER and does not repeat that. Such ACKs count from UPTODATE on ([`Learner::acked_as_voter`]).
     pub acked: Zxid,
@@ -55,6 +60,8 @@ pub(super) struct Progress {
     pings_answered: u64,
     /// The PING that belongs to the open confirmation round.
     round_ping: u64,
+    /// The number and send time of each periodic PING that has no response yet.
+    timed_pings: VecDeque<(u64, Millis)>,
     /// The oldest tracked unacknowledged proposal and the newest one, with their send times (ZooKeeper's `SyncLimitCheck`).
     oldest: Option<(Zxid, Millis)>,
     newest: Option<(Zxid, Millis)>,
@@ -67,6 +74,7 @@ impl Learner {
             observer,
             truncates_across_epochs: false,
             heard: now,
+            followed_at: now,
             acked: Zxid::ZERO,
             state: State::Introduced,
         }
@@ -131,15 +139,19 @@ impl Learner {
 }
 
 impl Progress {
-    pub fn ping_sent(&mut self) {
+    pub fn ping_sent(&mut self, at: Option<Millis>) {
         self.pings_sent += 1;
+        self.timed_pings.extend(at.map(|at| (self.pings_sent, at)));
     }
-    pub fn on_ping(&mut self) -> Result<(), Misbehaved> {
+
+    /// Returns when the PING was sent, if it was a periodic one.
+    pub fn on_ping(&mut self) -> Result<Option<Millis>, Misbehaved> {
         if self.pings_answered == self.pings_sent {
             return Err(Misbehaved::PingUnasked);
         }
         self.pings_answered += 1;
-        Ok(())
+        let is_timed = self.timed_pings.front().is_some_and(|(number, _)| *number == self.pings_answered);
+        Ok(is_timed.then(|| self.timed_pings.pop_front()).flatten().map(|(_, sent)| sent))
     }
     /// Marks the last PING as the one for a new confirmation round.
     pub fn round_begins(&mut self) {

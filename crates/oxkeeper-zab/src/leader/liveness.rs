@@ -49,8 +49,23 @@ impl Leader {
             // A voter that elected us may have switched to another candidate without notifying us.
             core.election.ask(|voter| !self.has_joined(core, voter), out);
         }
-        self.send_pings(core, out);
+        self.update_led_at(core, now);
+        self.send_pings(core, Some(now), out);
         Verdict::Stay
+    }
+
+    pub fn led_at(&self) -> Option<Millis> {
+        self.is_established().then_some(self.led_at)
+    }
+
+    /// Finds the latest time at which a quorum still followed this server.
+    pub(super) fn update_led_at(&mut self, core: &Core, now: Millis) {
+        let followers = self.learners.values().filter(|learner| learner.acked_as_voter().is_some());
+        let times: Vec<_> = followers.map(|l| (l.id, l.followed_at)).chain([(core.me(), now)]).collect();
+        let has_quorum = |since: &Millis| {
+            core.quorums().contains_where(|voter| times.iter().any(|(id, at)| *id == voter && at >= since))
+        };
+        self.led_at = times.iter().map(|(_, at)| *at).filter(has_quorum).fold(self.led_at, Millis::max);
     }
 
     pub fn next_deadline(&self, core: &Core) -> Millis {

@@ -45,6 +45,8 @@ pub(crate) struct Leader {
     next_probe: Millis,
     /// The quorum is checked at every second liveness check.
     is_half_tick: bool,
+    /// See [`crate::Zab::led_at`].
+    led_at: Millis,
 }
 
 #[derive(Clone, Debug)]
@@ -71,6 +73,7 @@ impl Leader {
             next_check: now + core.half_tick(),
             next_probe: now + core.probe_interval(),
             is_half_tick: true,
+            led_at: now,
         }
     }
 
@@ -287,7 +290,10 @@ impl Leader {
             (State::Broadcast(_), Packet::Ack { zxid }) => self.on_ack(core, link, *zxid, out),
             (State::Synced, Packet::Ack { zxid }) if zxid.counter() != 0 => self.on_ack(core, link, *zxid, out),
             (State::Broadcast(progress), Packet::Ping { .. }) => {
-                progress.on_ping()?;
+                if let Some(sent) = progress.on_ping()? {
+                    learner.followed_at = sent;
+                    self.update_led_at(core, now);
+                }
                 self.check_confirmation(core, out);
                 Ok(Verdict::Stay)
             }
@@ -358,6 +364,7 @@ impl Leader {
             }
             Phase::Broadcast(_) => {
                 self.send_up_to_date(link, now, out);
+                self.update_led_at(core, now);
                 // Its ACKs count from now on, including those that arrived early.
                 match self.commit_acked(core, out) {
                     Verdict::Stay => {}

@@ -30,6 +30,15 @@ impl FailoverMetrics {
                 tracing::warn!("leader change: closed the client connections after {} ms: {why}", held.0);
                 result
             }
+            FailoverEvent::LeaseEnded => {
+                return tracing::warn!(
+                    "closed the client connections: no quorum has confirmed the leader within syncLimit plus one tick. Check \
+                     the network between the servers, and whether this one lags"
+                );
+            }
+            FailoverEvent::LeaseRenewed => {
+                return tracing::info!("a quorum has confirmed the leader; serving clients again");
+            }
             _ => return tracing::info!("leader change: holding the client connections until there is a leader"),
         };
         let index = RESULTS.iter().position(|known| *known == result).expect("every result is listed");
@@ -49,11 +58,11 @@ fn describe(reason: DisconnectReason) -> (&'static str, &'static str) {
             "unsupported",
             "a leader or observer master runs ZooKeeper or an older release, or has keepConnectionsOnLeaderLoss=false",
         ),
-        DisconnectReason::Timeout => ("timeout", "this server has been without a leader for too long"),
+        DisconnectReason::Timeout => ("timeout", "this server cannot find or reach a leader in time"),
         DisconnectReason::Overflow => ("overflow", "the waiting requests and missed transactions exceed 64 MiB"),
         DisconnectReason::Snapshot => ("snapshot", "this server's data is being replaced by a snapshot"),
         DisconnectReason::Uncertain => {
-            ("uncertain", "sessions or requests may have reached a leader without this server's knowledge")
+            ("uncertain", "sessions, requests or the membership may have changed without this server's knowledge")
         }
         _ => ("not_serving", "this server is stopping, or leads with leaderServes=no"),
     }

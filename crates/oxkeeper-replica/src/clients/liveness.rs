@@ -1,0 +1,125 @@
+//! Session activity and expiry, and what the leases mean for them.
+
+use super::{Clients, OwnWrite, Role, Upstream, is_replicated};
+use crate::input::Now;
+use crate::output::CloseReason;
+use crate::session::connect::timeout_ms;
+use crate::session::leases::Leases;
+use crate::step::Step;
+use bytes::Bytes;
+use oxkeeper_proto::quorum::SessionTouch;
+use oxkeeper_tree::Tree;
+use oxkeeper_types::{Millis, OpCode, SessionId};
+use std::collections::BTreeSet;
+
+impl Clients {
+    pub fn touch(&mut self, session: SessionId, now: Now) {
+        self.sessions.touch(session, now.monotonic);
+        if self.role == Role::Learner
+            && let Some(live) = self.sessions.global().get(session)
+        {
+            self.touched.insert(session, live.timeout);
+        }
+    }
+
+    /// The active sessions, for a learner's response to a PING.
+    pub fn take_touched(&mut self, tree: &Tree, now: Now) -> Vec<SessionTouch> {
+        self.touch_unobserved(tree, now);
+        let touched = std::mem::take(&mut self.touched).into_iter();
+        touched.map(|(session, timeout)| SessionTouch { session, timeout_ms: timeout_ms(timeout) }).collect()
+    }
+
+    /// Nothing expires during a hold, because a held handshake may be about to resume a session.
+    pub fn expires_global(&self) -> bool {
+        self.is_primary() && !self.is_holding()
+    }
+
+    /// Ends the local sessions that have expired, and returns the global ones, for which the primary proposes a closeSession.
+    pub fn expire(&mut self, cx: &mut Step) -> Vec<SessionId> {
+        if self.is_holding() {
+            self.close_overdue(cx.now, cx.out);
+            return Vec::new();
+        }
+        self.touch_unobserved(cx.tree, cx.now);
+        let local = self.sessions.expire_local(cx.now.monotonic);
+        local.iter().for_each(|session| self.sessions.end(*session, CloseReason::SessionExpired, cx.out));
+        let global = if self.is_primary() && self.has_lease {
+            self.sessions.expire_global(cx.now.monotonic)
+        } else {
+            Vec::new()
+        };
+        self.counters.sessions_expired += (local.len() + global.len()) as u64;
+        cx.signals.sessions_expired += local.len() + global.len();
+        global
+    }
+
+    /// Ends a session ahead of its timeout. Returns the closeSession if this server must propose it.
+    pub fn kill(&mut self, cx: &mut Step, session: SessionId, upstream: Option<Upstream>) -> Option<OwnWrite> {
+        if self.is_holding() {
+            return None;
+        }
+        let close = OwnWrite::new(session, OpCode::CloseSession, Bytes::new());
+        match self.forwards_to(upstream) {
+            _ if self.is_local(session) => self.sessions.end(session, CloseReason::SessionExpired, cx.out),
+            // Every leader accepts a closeSession from any of its learners.
+            Some(upstream) if is_replicated(cx.tree, session) => self.forward_own(upstream, close, cx.out),
+            _ => return (self.is_primary() && self.sessions.open(session).is_some()).then_some(close),
+        }
+        None
+    }
+
+    pub fn next_deadline(&self) -> Option<Millis> {
+        if self.is_holding() {
+            return self.next_suspension_deadline();
+        }
+        let global = self.sessions.global().next_deadline().filter(|_| self.is_primary() && self.has_lease);
+        [global, self.sessions.next_local_deadline(), self.sessions.leases.next_end()].into_iter().flatten().min()
+    }
+
+    // Leases
+
+    /// False from the end of this server's own lease until it is renewed or the role ends.
+    pub fn has_lease(&self) -> bool {
+        self.has_lease
+    }
+
+    /// Without a lease, clients must move to another server. A leader cannot know who was active meanwhile.
+    pub fn set_has_lease(&mut self, cx: &mut Step, has_lease: bool) {
+        self.has_lease = has_lease;
+        if !has_lease {
+            let handshakes = self.forwarded.revalidations().map(|(_, handshake)| handshake.conn);
+            for conn in BTreeSet::from_iter(self.sessions.conns().chain(handshakes)) {
+                self.on_disconnected(conn);
+                cx.out.close(conn, CloseReason::NotServing);
+            }
+        } else if self.is_primary() {
+            cx.tree.sessions().iter().for_each(|(session, _)| self.touch(session, cx.now));
+        }
+    }
+
+    pub fn leases(&self) -> &Leases {
+        &self.sessions.leases
+    }
+
+    pub fn leases_mut(&mut self) -> &mut Leases {
+        self.sessions.review_postponed();
+        &mut self.sessions.leases
+    }
+
+    /// On a new leader: no existing session expires before `end`, or before it has had a full timeout after that.
+    pub fn inherit_sessions(&mut self, tree: &Tree, end: Millis) {
+        self.sessions.leases.inherit(tree.sessions().iter().map(|(session, _)| session), end);
+    }
+
+    /// Renews the sessions whose activity this server cannot have seen.
+    fn touch_unobserved(&mut self, tree: &Tree, now: Now) {
+        self.touch_waiting(now);
+        for session in self.sessions.leases.take_ended(now.monotonic) {
+            if self.is_primary() {
+                self.touch(session, now);
+            } else {
+                self.touched.extend(tree.sessions().get(session).map(|timeout| (session, timeout)));
+            }
+        }
+    }
+}

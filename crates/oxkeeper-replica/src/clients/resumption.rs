@@ -1,0 +1,76 @@
+//! Keeps a session's requests in order across its connections.
+//!
+//! A resumed session gets its handshake response, but its requests wait until its earlier writes are applied. The response
+//! does not wait with them, because a client that hears nothing during a disk stall gives up its session.
+
+use super::Clients;
+use super::forwarded::Handshake;
+use crate::input::Now;
+use crate::output::Outputs;
+use oxkeeper_types::{ConnId, SessionId, Zxid};
+use std::collections::{BTreeMap, BTreeSet};
+
+#[derive(Debug, Default)]
+pub(super) struct Resumptions {
+    /// Connections that have their handshake response, and are not established yet.
+    pub responded: BTreeSet<ConnId>,
+    /// Sessions whose new connection waits for this transaction, and for the writes that are still forwarded.
+    waiting: BTreeMap<SessionId, (Handshake, Zxid)>,
+}
+
+impl Clients {
+    /// Establishes the connection once the session has no write in flight. `last_write` is the last one that is proposed.
+    pub(super) fn establish_in_order(
+        &mut self,
+        session: SessionId,
+        handshake: Handshake,
+        last_write: Option<Zxid>,
+        out: &mut Outputs,
+    ) {
+        if last_write.is_none() && !self.forwarded.has_writes(session) {
+            self.resumptions.waiting.remove(&session);
+            return self.establish(session, handshake, out);
+        }
+        self.respond_to_handshake(session, handshake, out);
+        self.resumptions.waiting.insert(session, (handshake, last_write.unwrap_or(Zxid::ZERO)));
+    }
+
+    /// The session's transaction `zxid` is applied and visible.
+    #[inline]
+    pub(super) fn on_session_write(&mut self, session: SessionId, zxid: Zxid, now: Now, out: &mut Outputs) {
+        let is_next = self.resumptions.waiting.get(&session).is_some_and(|(_, last_write)| zxid >= *last_write);
+        if is_next && !self.forwarded.has_writes(session) {
+            self.end_wait(session, now, out);
+        }
+    }
+
+    /// After a change of leader, every earlier write is applied or lost.
+    pub(super) fn end_all_waits(&mut self, now: Now, out: &mut Outputs) {
+        while let Some(&session) = self.resumptions.waiting.keys().next() {
+            self.end_wait(session, now, out);
+        }
+    }
+
+    fn end_wait(&mut self, session: SessionId, now: Now, out: &mut Outputs) {
+        let Some((handshake, _)) = self.resumptions.waiting.remove(&session) else { return };
+        if self.sessions.session_of(handshake.conn) == Some(session) {
+            self.touch(session, now);
+            self.establish(session, handshake, out);
+        }
+    }
+
+    /// The pings of a waiting connection are not read, so it counts as active.
+    pub(super) fn touch_waiting(&mut self, now: Now) {
+        self.resumptions.waiting.retain(|_, (handshake, _)| self.sessions.session_of(handshake.conn).is_some());
+        for session in Vec::from_iter(self.resumptions.waiting.keys().copied()) {
+            self.touch(session, now);
+        }
+    }
+
+    /// The leader has found the session alive, but its move record is slow to commit.
+    pub fn on_session_alive(&mut self, session: SessionId, out: &mut Outputs) {
+        for handshake in self.forwarded.revalidations_of(session) {
+            self.respond_to_handshake(session, handshake, out);
+        }
+    }
+}

@@ -1,0 +1,116 @@
+//! Connects session resumption and leases to the quorum packets.
+
+use super::Ensemble;
+use crate::extension::{LEASES, Message};
+use crate::pipeline::flight::Origin;
+use crate::service::Service;
+use crate::session::Speaker;
+use crate::step::Step;
+use oxkeeper_proto::quorum::{Packet, Revalidate};
+use oxkeeper_types::{Millis, SessionId, Zxid};
+use oxkeeper_zab::LinkId;
+use std::collections::BTreeSet;
+
+/// How long a handshake waits for a commit before it gets its response ahead of it.
+const HANDSHAKE_WAIT: Millis = Millis(200);
+
+/// On the leader: a handshake that waits for the commit of `zxid`.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct WaitingHandshake {
+    pub due: Millis,
+    session: SessionId,
+    zxid: Zxid,
+}
+
+impl Ensemble {
+    /// Responses keep their order, because observer masters match them by it. Without zxids the request is dropped.
+    pub(super) fn on_revalidate(
+        &mut self,
+        cx: &mut Step,
+        service: &mut Service,
+        link: LinkId,
+        session: SessionId,
+        timeout: Millis,
+    ) {
+        let valid = service.clients.sessions().open(session).is_some();
+        if valid {
+            service.clients.sessions_mut().assign(session, timeout, Some(Speaker::Learner(link)), cx.now.monotonic);
+        }
+        let response = Revalidate::Answer { session, valid };
+        let is_ordered = if self.failover.logs_moves() && valid {
+            self.record_move(cx, service, session, Origin::Elsewhere)
+        } else if self.failover.logs_moves() {
+            self.next_zxid(cx, service).is_some()
+        } else if service.flight.last_write_of(session).is_some() || service.flight.has_revalidations() {
+            // An observer does not know which of the session's writes are proposed.
+            self.note_waiting_handshake(cx.now.monotonic, session, service.flight.last_prepared());
+            true
+        } else {
+            return cx.out.send_packet(link, Packet::Revalidate(response));
+        };
+        if is_ordered {
+            service.flight.push_revalidation(link, response);
+            super::send_syncs(service.flight.released(), &mut service.flight, cx.out);
+        }
+    }
+
+    pub(super) fn note_waiting_handshake(&mut self, now: Millis, session: SessionId, zxid: Zxid) {
+        self.handshakes.push_back(WaitingHandshake { due: now + HANDSHAKE_WAIT, session, zxid });
+    }
+
+    /// While the disks stall, resuming clients must neither time out nor lose their sessions.
+    pub(super) fn respond_to_waiting_handshakes(&mut self, cx: &mut Step, service: &mut Service) {
+        let (now, clients) = (cx.now.monotonic, &mut service.clients);
+        let mut done = BTreeSet::new();
+        while let Some(&WaitingHandshake { session, zxid, .. }) =
+            self.handshakes.front().filter(|first| first.due <= now)
+        {
+            self.handshakes.pop_front();
+            let Some(live) = clients.sessions().open(session).copied() else { continue };
+            if zxid <= service.flight.released() || !done.insert(session) {
+                continue;
+            }
+            clients.touch(session, cx.now);
+            match live.speaker {
+                Some(Speaker::Learner(link))
+                    if self.consensus.serves_learner(link) && self.consensus.supports(link, LEASES) =>
+                {
+                    Message::SessionAlive(session).send(link, cx.out);
+                }
+                _ => clients.on_session_alive(session, cx.out),
+            }
+            self.note_waiting_handshake(now, session, zxid);
+        }
+    }
+
+    /// Handles the messages that [`LEASES`] announces. Returns false if the peer is in no position to send this one.
+    pub(super) fn on_lease_message(
+        &mut self,
+        cx: &mut Step,
+        service: &mut Service,
+        link: LinkId,
+        message: Message,
+    ) -> bool {
+        let (zab, clients) = (self.consensus.zab(), &mut service.clients);
+        let from_leader = zab.leader_link() == Some(link);
+        match message {
+            Message::Renew { sent, reported } if self.consensus.serves_learner(link) || zab.serves_observer(link) => {
+                self.lease.review(cx, &self.consensus, clients);
+                self.lease.grant(cx, clients, link, zab.learner_of(link), (sent, reported));
+            }
+            Message::Grant { end, sent } if from_leader => self.lease.on_grant(cx, clients, end, sent),
+            Message::Remaining(listed) if self.consensus.serves_learner(link) => {
+                clients.sessions_mut().take_over(link, &listed, cx.now.monotonic);
+            }
+            Message::SessionAlive(session) if from_leader => match clients.observer_of(session) {
+                Some(observer) if zab.serves_observer(observer) && self.consensus.supports(observer, LEASES) => {
+                    message.send(observer, cx.out);
+                }
+                _ => clients.on_session_alive(session, cx.out),
+            },
+            // The link may have closed since.
+            _ => return !zab.has_link(link) && !zab.has_observer_link(link),
+        }
+        true
+    }
+}

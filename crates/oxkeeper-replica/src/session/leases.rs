@@ -1,0 +1,94 @@
+//! The servers that may be responding to clients without this server's knowledge, and the sessions that each may hold.
+//!
+//! A session cannot expire until each of its holders has reported the activity that would have kept it alive. A holder that
+//! falls silent keeps its sessions until its lease ends. They then get one full timeout, in which their clients can move.
+
+use hashbrown::HashSet;
+use oxkeeper_types::{Millis, ServerId, SessionId};
+use oxkeeper_zab::LinkId;
+use std::collections::BTreeMap;
+
+#[derive(Debug)]
+struct Holder {
+    server: Option<ServerId>,
+    end: Millis,
+    /// All activity before this time has been reported.
+    reported: Millis,
+    /// Includes those that have since moved, because a delayed handshake can make it unclear where a client is.
+    sessions: HashSet<SessionId, foldhash::fast::FixedState>,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Leases {
+    /// By link, which may have closed. `None` stands for all servers that hold a lease of an earlier leader.
+    holders: BTreeMap<Option<LinkId>, Holder>,
+}
+
+impl Leases {
+    /// On a new leader: the leases of earlier ones may cover `sessions` until `end`.
+    pub fn inherit(&mut self, sessions: impl Iterator<Item = SessionId>, end: Millis) {
+        self.holders
+            .insert(None, Holder { server: None, end, reported: Millis(i64::MIN), sessions: sessions.collect() });
+    }
+
+    /// Every member has left the earlier leaders.
+    pub fn end_inherited(&mut self, now: Millis) {
+        self.holders.entry(None).and_modify(|holder| holder.end = now);
+    }
+
+    pub fn renew(&mut self, link: LinkId, server: Option<ServerId>, now: Millis, end: Millis, reported: Millis) {
+        let new = || Holder { server, end, reported: now, sessions: HashSet::default() };
+        let holder = self.holders.entry(Some(link)).or_insert_with(new);
+        (holder.end, holder.reported) = (holder.end.max(end), holder.reported.max(reported.min(now)));
+    }
+
+    /// Does nothing for a learner without a lease, such as ZooKeeper.
+    pub fn hold(&mut self, link: LinkId, session: SessionId) {
+        if let Some(holder) = self.holders.get_mut(&Some(link)) {
+            holder.sessions.insert(session);
+        }
+    }
+
+    /// The learner has reconnected, and has reported what its earlier links did not. So these no longer hold the session.
+    pub fn take_over(&mut self, link: LinkId, session: SessionId) {
+        let Some(server) = self.holders.get(&Some(link)).and_then(|holder| holder.server) else { return };
+        for holder in self.holders.values_mut().filter(|holder| holder.server == Some(server)) {
+            holder.sessions.remove(&session);
+        }
+        self.hold(link, session);
+    }
+
+    pub fn forget(&mut self, session: SessionId) {
+        for holder in self.holders.values_mut() {
+            holder.sessions.remove(&session);
+        }
+    }
+
+    /// Whether the client of a session that is due at `deadline` may still get responses. It gives up after two thirds of its
+    /// timeout, so silence for three quarters is proof, and a report of the last quarter need not be awaited.
+    pub fn protects(&self, session: SessionId, deadline: Millis, timeout: Millis) -> bool {
+        let needed = deadline - Millis(timeout.0 / 4);
+        self.holders.values().any(|holder| holder.reported < needed && holder.sessions.contains(&session))
+    }
+
+    /// The time before which all holders have reported their activity.
+    pub fn reported(&self) -> Millis {
+        self.holders.values().map(|holder| holder.reported).min().unwrap_or(Millis(i64::MAX))
+    }
+
+    pub fn next_end(&self) -> Option<Millis> {
+        self.holders.values().map(|holder| holder.end).min()
+    }
+
+    /// Removes the holders whose lease has ended, and returns their sessions.
+    pub fn take_ended(&mut self, now: Millis) -> Vec<SessionId> {
+        let mut sessions = Vec::new();
+        self.holders.retain(|_, holder| {
+            if holder.end <= now {
+                sessions.extend(holder.sessions.drain());
+            }
+            holder.end > now
+        });
+        sessions
+    }
+}

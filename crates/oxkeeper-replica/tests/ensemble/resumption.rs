@@ -1,0 +1,56 @@
+//! A session that is resumed while the disks stall keeps its order, and stays alive.
+
+use super::failover::{keeping, write};
+use super::*;
+
+#[test]
+fn resumed_connection_gets_its_response_but_waits_for_the_sessions_write() {
+    // Whether moves are logged, local sessions, a ZooKeeper leader, and the pairs of old and new server. Server 3 leads.
+    let (any, voters, same) = ([(1, 1), (3, 3), (1, 2), (1, 3), (3, 4)], [(1, 1), (1, 2)], [(1, 1), (3, 3), (4, 4)]);
+    let modes = [
+        (true, None, false, &any[..]),
+        (false, None, false, &any),
+        (false, None, true, &voters),
+        (true, Some(false), false, &same),
+    ];
+    for (logs_moves, local_sessions, is_zookeeper, moves) in modes {
+        for &(from, to) in moves {
+            let case = format!("{logs_moves} {local_sessions:?} {is_zookeeper}, {from} to {to}");
+            let (mut c, _) = keeping(3, 1, |c, _| {
+                (c.keep_connections, c.local_sessions, c.options.session_timeout_max) =
+                    (logs_moves, local_sessions, Millis(2000));
+                c.legacy = if is_zookeeper { vec![3] } else { Vec::new() };
+            });
+            let (old, session, password) = c.session(from);
+            assert_eq!(create(&mut c, from, old, "/a", 0).0, 0);
+            c.run_until("delivery", Cluster::is_idle);
+            c.stall_disks();
+            write(&mut c, from, old, 1);
+            c.run_until("the proposal", Cluster::is_idle);
+            let (new, start) = (c.open(to, session, password), c.now.monotonic);
+            c.run_until("the response", |c| !c.got(to, new).is_empty());
+            assert!(c.now.monotonic - start <= Millis(200), "{case}");
+            c.run_until("two session timeouts", |c| c.now.monotonic - start >= Millis(4000));
+            assert_eq!(c.servers[&to].conns[&new].session, SessionId::NONE, "{case}: established too early");
+            c.resume_disks();
+            c.run_until(&case, |c| c.servers[&to].conns[&new].session == session);
+            assert_eq!(c.servers[&to].state.tree.node("/").unwrap().stat().version, 1, "{case}");
+            assert_eq!(c.got(to, new), [Got::Connected { session, password }], "{case}");
+            assert_eq!(create(&mut c, to, new, "/b", 0).0, 0, "{case}");
+        }
+    }
+}
+
+#[test]
+fn handshake_that_has_its_response_gets_no_second_from_the_next_leader() {
+    let (mut c, leader) = keeping(3, 0, |_, _| {});
+    let (_, session, password) = c.session(1);
+    c.run_until("delivery", Cluster::is_idle);
+    c.stall_disks();
+    let conn = c.open(2, session, password);
+    c.run_until("the response", |c| !c.got(2, conn).is_empty());
+    c.kill(leader);
+    c.resume_disks();
+    c.run_until("the next leader", |c| c.servers[&2].conns[&conn].session == session);
+    assert_eq!(c.got(2, conn), [Got::Connected { session, password }]);
+}

@@ -1,0 +1,70 @@
+//! Routes the events of the election port to the election and to the current role.
+
+use oxkeeper_proto::election::{Notification, PeerState};
+use oxkeeper_types::{Millis, ServerId, Zxid};
+
+use super::{Role, Zab};
+use crate::output::Output;
+
+impl Zab {
+    /// Whether this server's election cannot replace `leader`, because too many voters still follow it or refuse connections.
+    pub fn cannot_replace(&self, leader: ServerId) -> bool {
+        let Role::Looking(looking) = &self.role else { return false };
+        let is_followed = looking.leaders.values().any(|theirs| *theirs == leader);
+        let may_vote = |voter| {
+            let is_taken = looking.leaders.get(&voter) == Some(&leader) || (voter == leader && is_followed);
+            voter == self.core.me() || !(is_taken || self.core.election.is_refused(voter))
+        };
+        let may_lead_alone = self.core.quorums().oracle_pair().is_some() && !is_followed;
+        !may_lead_alone && !self.core.quorums().elects_where(may_vote)
+    }
+
+    pub(super) fn on_election_link(&mut self, now: Millis, peer: ServerId, is_up: bool, out: &mut Vec<Output>) {
+        if !is_up {
+            self.core.probers.remove(&peer);
+        }
+        let elected = self.core.election.on_link(now, peer, is_up, out);
+        self.on_elected(now, elected, out);
+    }
+
+    pub(super) fn on_notification(
+        &mut self,
+        now: Millis,
+        from: ServerId,
+        notification: Notification,
+        out: &mut Vec<Output>,
+    ) {
+        let Notification { state, leader, round, zxid, .. } = notification;
+        let (is_looking, is_voter) = (state == PeerState::Looking, self.core.quorums().is_voter(from));
+        let is_probe = is_voter && is_looking && zxid == Zxid::NONE;
+        if is_probe {
+            self.core.probers.insert(from);
+        }
+        let elected = self.core.election.on_notification(now, from, notification, out);
+        self.on_elected(now, elected, out);
+        match &mut self.role {
+            Role::Leading(leader) => {
+                let verdict = leader.on_peer_state(&self.core, now, from, is_looking);
+                self.settle(now, verdict, out);
+            }
+            Role::Looking(looking) => {
+                let follows_us = state == PeerState::Following && leader == self.core.me() && is_voter;
+                let is_astray = round != self.core.election.round() || self.core.health.is_degraded();
+                looking.on_peer_state(from, follows_us && is_astray, out);
+                let previous = match is_voter && !is_looking {
+                    true => looking.leaders.insert(from, leader),
+                    false => looking.leaders.remove(&from),
+                };
+                // A follower suspects its leader. It leaves early only if it knows that this server is not ZooKeeper.
+                if is_probe && previous.is_some_and(|theirs| theirs != from) {
+                    self.core.election.ask(|voter| voter == from, out);
+                }
+            }
+            Role::Following(follower) if self.core.quorums().is_voter(from) => {
+                let verdict = follower.on_peer_state(&self.core, from, is_looking, leader);
+                self.settle(now, verdict, out);
+            }
+            Role::Following(_) => {}
+        }
+    }
+}
