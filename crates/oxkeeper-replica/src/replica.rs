@@ -249,6 +249,9 @@ impl Replica {
         for session in self.service.clients.expire(cx) {
             self.propose_own(cx, OwnWrite::new(session, OpCode::CloseSession, Bytes::new()));
         }
+        if let Some(ensemble) = self.ensemble.as_mut().filter(|_| reaps) {
+            ensemble.request_reports(cx, &mut self.service);
+        }
         if reaps {
             for path in self.service.reaper.due(cx.tree, &self.service.options, cx.now.monotonic, cx.now.wall) {
                 let mut body = Vec::new();

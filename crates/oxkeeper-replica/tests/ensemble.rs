@@ -408,7 +408,8 @@ fn a_new_leader_gives_each_session_its_full_timeout() {
     let is_there = |c: &Cluster| c.servers[&there].state.tree.node("/silent").is_some();
     pass(&mut c, 9000);
     assert!(is_there(&c), "its time has begun anew");
-    pass(&mut c, 3000);
+    // The old leader does not return, so its lease of 6 s has to end first.
+    pass(&mut c, 3000 + 6375);
     assert!(!is_there(&c), "and ends");
 }
 

@@ -166,6 +166,22 @@ fn a_session_moves_to_a_new_connection_with_its_password() {
 }
 
 #[test]
+fn resumed_connection_gets_its_response_but_waits_for_the_sessions_write() {
+    let mut s = server();
+    let first = s.open(SessionId::NONE, [0; 16], 10_000);
+    let [Got::Connected { session, password, .. }] = s.got(first)[..] else { panic!("not connected") };
+    s.auto_sync = false;
+    send_create(&mut s, first, 1, "/mine");
+    let second = s.open(session, password, 10_000);
+    assert_eq!(s.got(second), [Got::Connected { session, password, timeout_ms: 10_000 }]);
+    s.advance(30_000);
+    assert_eq!(s.session(second), SessionId::NONE, "its requests wait");
+    s.sync_disk();
+    assert_eq!((s.session(second), s.got(second)), (session, Vec::new()));
+    assert_eq!(exists(&mut s, second, "/mine", false), 0);
+}
+
+#[test]
 fn a_wrong_password_leaves_the_live_connection_alone() {
     let mut s = server();
     let owner = s.client();

@@ -41,7 +41,9 @@ impl Ensemble {
             self.record_move(cx, service, session, Origin::Elsewhere)
         } else if self.failover.logs_moves() {
             self.next_zxid(cx, service).is_some()
-        } else if service.flight.last_write_of(session).is_some() || service.flight.has_revalidations() {
+        } else if self.consensus.supports(link, LEASES)
+            && (service.flight.last_write_of(session).is_some() || service.flight.has_revalidation(link))
+        {
             // An observer does not know which of the session's writes are proposed.
             self.note_waiting_handshake(cx.now.monotonic, session, service.flight.last_prepared());
             true
@@ -80,6 +82,13 @@ impl Ensemble {
                 _ => clients.on_session_alive(session, cx.out),
             }
             self.note_waiting_handshake(now, session, zxid);
+        }
+    }
+
+    /// On the leader: pings the learners at once if an expiry has just been postponed for their reports.
+    pub fn request_reports(&mut self, cx: &mut Step, service: &mut Service) {
+        if service.clients.sessions().global().has_postponed() && service.clients.has_lease() {
+            self.confirm_leadership(cx, service);
         }
     }
 

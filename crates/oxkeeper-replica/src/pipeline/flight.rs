@@ -162,8 +162,8 @@ impl Flight {
         last.map(|entry| entry.header.zxid)
     }
 
-    pub(crate) fn has_revalidations(&self) -> bool {
-        self.learner_syncs.iter().any(|sync| matches!(sync.origin.1, Packet::Revalidate(_)))
+    pub(crate) fn has_revalidation(&self, link: LinkId) -> bool {
+        self.learner_syncs.iter().any(|sync| sync.origin.0 == link && matches!(sync.origin.1, Packet::Revalidate(_)))
     }
 
     /// The disk (or the quorum) has everything through `zxid`.

@@ -65,9 +65,9 @@ impl Leases {
     }
 
     /// Whether the client of a session that is due at `deadline` may still get responses. It gives up after two thirds of its
-    /// timeout, so silence for three quarters is proof, and a report of the last quarter need not be awaited.
+    /// timeout and a response may take a quarter, so only the last twelfth needs no report.
     pub fn protects(&self, session: SessionId, deadline: Millis, timeout: Millis) -> bool {
-        let needed = deadline - Millis(timeout.0 / 4);
+        let needed = deadline - Millis(timeout.0 / 12);
         self.holders.values().any(|holder| holder.reported < needed && holder.sessions.contains(&session))
     }
 

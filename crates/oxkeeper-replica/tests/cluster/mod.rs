@@ -8,7 +8,6 @@ use oxkeeper_proto::jute::{Reader, Writer};
 use oxkeeper_proto::quorum::{LEARNER_PROTOCOL, LearnerInfo, Packet};
 use oxkeeper_replica::pipeline::route::{Route, route};
 use oxkeeper_replica::state::Caller;
-use oxkeeper_replica::transfer::is_transfer_packet;
 use oxkeeper_replica::{
     Control, Effects, Input, Mode, Now, Options, PeerOutput, Replica, Setup, Signals, State, Submitted, WatchTable,
 };
@@ -83,7 +82,7 @@ pub struct Cluster {
     pub behind: Option<i64>,
     /// Links that a server has closed.
     pub links_closed: usize,
-    /// Servers that send ZooKeeper's protocol version, without capability flags.
+    /// Servers that neither send nor see capability flags, like ZooKeeper.
     pub legacy: Vec<i64>,
     /// A server that accepts connections and processes nothing.
     pub frozen: Option<i64>,
@@ -429,12 +428,11 @@ impl Cluster {
             PeerOutput::Send { link, mut packet } => {
                 if let Packet::FollowerInfo { info: LearnerInfo { protocol_version, .. }, .. }
                 | Packet::LeaderInfo { protocol_version, .. } = &mut packet
-                    && self.legacy.contains(&id)
+                    && (self.legacy.contains(&id) || recipient.is_some_and(|to| self.legacy.contains(&to)))
                 {
                     *protocol_version = LEARNER_PROTOCOL;
                 }
-                let is_withheld = self.legacy.contains(&id) && is_transfer_packet(&packet);
-                if let Some((other, there)) = self.links.get(&link).filter(|_| !is_withheld) {
+                if let Some((other, there)) = self.links.get(&link) {
                     self.sent.push((id, *other, packet.clone()));
                     if matches!(packet, Packet::Commit { .. } | Packet::Inform { .. }) {
                         self.told.push(*other);
