@@ -4,9 +4,9 @@
 //! # Lock safety
 //!
 //! [`Seat::is_held`] turns false and [`Seat::lost`] returns once no server with a quorum has responded for two thirds
-//! of the session timeout. That happens before another client can acquire the lock, provided that servers do not pause
-//! and the session timeout is at least three times `tickTime * (syncLimit + 2)`, the time for which a partitioned
-//! server may keep responding. To be independent of timing, write through [`Seat::transaction`] and pass
+//! of the session timeout. That happens before another client can acquire the lock, provided that servers do not pause.
+//! On ZooKeeper the session timeout must also be at least three times `tickTime * (syncLimit + 2)`, the time for which a
+//! partitioned server may keep responding. To be independent of timing, write through [`Seat::transaction`] and pass
 //! [`Seat::fence`] to external systems.
 //!
 //! # While disconnected

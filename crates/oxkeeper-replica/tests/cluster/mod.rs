@@ -8,6 +8,7 @@ use oxkeeper_proto::jute::{Reader, Writer};
 use oxkeeper_proto::quorum::{LEARNER_PROTOCOL, LearnerInfo, Packet};
 use oxkeeper_replica::pipeline::route::{Route, route};
 use oxkeeper_replica::state::Caller;
+use oxkeeper_replica::transfer::is_transfer_packet;
 use oxkeeper_replica::{
     Control, Effects, Input, Mode, Now, Options, PeerOutput, Replica, Setup, Signals, State, Submitted, WatchTable,
 };
@@ -19,6 +20,9 @@ use oxkeeper_zab::{Durable, Input as ZabInput, LinkId, ZabOptions};
 use std::cell::RefCell;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
+
+/// The capability flag of leases.
+const LEASES: i32 = 0x40;
 
 /// What a client got, in order.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -82,7 +86,7 @@ pub struct Cluster {
     pub behind: Option<i64>,
     /// Links that a server has closed.
     pub links_closed: usize,
-    /// Servers that neither send nor see capability flags, like ZooKeeper.
+    /// Servers that send ZooKeeper's protocol version, without capability flags, and know no leases.
     pub legacy: Vec<i64>,
     /// A server that accepts connections and processes nothing.
     pub frozen: Option<i64>,
@@ -428,11 +432,15 @@ impl Cluster {
             PeerOutput::Send { link, mut packet } => {
                 if let Packet::FollowerInfo { info: LearnerInfo { protocol_version, .. }, .. }
                 | Packet::LeaderInfo { protocol_version, .. } = &mut packet
-                    && (self.legacy.contains(&id) || recipient.is_some_and(|to| self.legacy.contains(&to)))
                 {
-                    *protocol_version = LEARNER_PROTOCOL;
+                    *protocol_version &= match () {
+                        () if self.legacy.contains(&id) => LEARNER_PROTOCOL,
+                        () if recipient.is_some_and(|to| self.legacy.contains(&to)) => !LEASES,
+                        () => !0,
+                    };
                 }
-                if let Some((other, there)) = self.links.get(&link) {
+                let is_withheld = self.legacy.contains(&id) && is_transfer_packet(&packet);
+                if let Some((other, there)) = self.links.get(&link).filter(|_| !is_withheld) {
                     self.sent.push((id, *other, packet.clone()));
                     if matches!(packet, Packet::Commit { .. } | Packet::Inform { .. }) {
                         self.told.push(*other);

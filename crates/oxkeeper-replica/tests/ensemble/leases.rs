@@ -98,12 +98,12 @@ fn clients_of_an_isolated_observer_behind_a_master_have_a_full_timeout_to_move()
 }
 
 #[test]
-fn without_faults_no_lease_delays_an_expiry() {
-    for id in [1, 3, 4] {
+fn without_faults_an_expiry_waits_only_for_the_next_report_of_an_observer_master() {
+    for (id, delay) in [(1, 0), (3, 0), (4, TICK / 2)] {
         let mut c = ensemble(3, 1, 4 * TICK);
         let (_, session, _) = c.session(id);
         let left = time_to_expiry(&mut c, 3, session);
-        assert!((4 * TICK..=4 * TICK + ROUNDING).contains(&left), "server {id}: {left} ms");
+        assert!((4 * TICK..=4 * TICK + ROUNDING + delay).contains(&left), "server {id}: {left} ms");
         wait(&mut c, 20 * TICK);
         assert!(c.servers.values().all(|server| server.signals.failover_events.is_empty()));
     }
