@@ -141,7 +141,7 @@ impl PeerShared {
                     reason(why)
                 );
             }
-            // A leader that has lost its quorum looks like this for a moment.
+            // A leader that has lost its quorum, or a learner that missed an election, looks like this for a moment.
             Verdict::LaterEpoch if own.confirmed().is_some() && own.identity == status.identity => return,
             Verdict::LaterEpoch => {
                 format!("{both}. The later epoch is not from the ensemble that is serving. {ADVICE}")
@@ -208,12 +208,13 @@ impl PeerShared {
             Verdict::Other(Relation::Descendant) | Verdict::Unexplained(_) if !is_looking => {
                 Some(Notification { config: None, ..vote })
             }
-            // With its vote removed, the notification only queries the leader's identity.
-            Verdict::Admit | Verdict::Other(Relation::Ancestor) | Verdict::Distrusted(_)
+            // A learner that missed an election still serves in the old epoch, and must learn that the voters have left its
+            // leader. While a server has a leader, consensus uses a notification for nothing else.
+            Verdict::LaterEpoch if !is_looking && has_leader => Some(Notification { config: None, ..vote }),
+            Verdict::Admit | Verdict::Other(Relation::Ancestor) | Verdict::Distrusted(_) | Verdict::LaterEpoch
                 if is_looking && has_leader =>
             {
-                let (leader, zxid, peer_epoch) = (ServerId(i64::MIN), Zxid::NONE, Epoch(i64::MIN));
-                Some(Notification { leader, zxid, peer_epoch, config: None, ..vote })
+                Some(Notification { config: None, ..without_vote(vote) })
             }
             _ => None,
         }
@@ -364,6 +365,11 @@ fn verdict(own: &MemberStatus, peer: &MemberStatus, has_latest: bool) -> Verdict
         Relation::Same => decision::distrust(peer, own).map_or(Verdict::Admit, Verdict::Distrusted),
         other => Verdict::Other(other),
     }
+}
+
+/// With its vote removed, a LOOKING notification only queries the leader's identity.
+pub(super) fn without_vote(vote: Notification) -> Notification {
+    Notification { leader: ServerId(i64::MIN), zxid: Zxid::NONE, peer_epoch: Epoch(i64::MIN), ..vote }
 }
 
 fn reason(distrust: Distrust) -> &'static str {
