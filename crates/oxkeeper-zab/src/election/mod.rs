@@ -295,6 +295,11 @@ impl Election {
         self.quorums().elects_where(|voter| settled.supporters.contains(&voter) || joined(voter))
     }
 
+    /// Whether `voter` was heard to support the elected leader.
+    pub(crate) fn is_supporter(&self, voter: ServerId) -> bool {
+        matches!(&self.phase, Phase::Settled(settled) if settled.supporters.contains(&voter))
+    }
+
     pub fn round(&self) -> i64 {
         self.round
     }
