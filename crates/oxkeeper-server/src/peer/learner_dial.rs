@@ -18,19 +18,32 @@ use std::net::SocketAddr;
 /// As in ZooKeeper's `Learner.connectToLeader`.
 const TRIES_MAX: u32 = 5;
 
+/// The first deadline for reaching an observer master, which leaves time for another one within a failover's hold.
+const MASTER_CONNECT_LIMIT_MIN: Duration = Duration::from_secs(1);
+
+/// The dial of an observer master.
+#[derive(Clone, Copy)]
+pub(super) struct MasterDial {
+    pub port: u16,
+    /// Dials since this observer last served. Each doubles the deadline, so that a distant master is reached too.
+    pub failures: u32,
+}
+
 /// Starts the dial on new threads.
 pub fn begin(shared: &Arc<PeerShared>, leader: ServerId, pause: Duration) {
     begin_at(shared, leader, None, pause);
 }
 
-/// With `observer_port`, `leader` is a follower and is dialled on that port.
-pub(super) fn begin_at(shared: &Arc<PeerShared>, leader: ServerId, observer_port: Option<u16>, pause: Duration) {
+/// With `master`, `leader` is a follower.
+pub(super) fn begin_at(shared: &Arc<PeerShared>, leader: ServerId, master: Option<MasterDial>, pause: Duration) {
     let number = {
         let mut dial = lock(&shared.dial);
         *dial += 1;
         *dial
     };
-    let dial = Dial { shared: shared.clone(), leader, observer_port, number };
+    let limit = master.map_or(Duration::MAX, |master| MASTER_CONNECT_LIMIT_MIN * (1 << master.failures.min(16)));
+    let (observer_port, limit) = (master.map(|master| master.port), limit.min(shared.options.leader_connect_limit));
+    let dial = Dial { shared: shared.clone(), leader, observer_port, limit, number };
     let unreachable = shared.clone();
     let spawned = shared.core.supervisor.spawn(format!("dial-{}", leader.0), move || dial.run(pause));
     if let Err(error) = spawned {
@@ -49,6 +62,8 @@ struct Dial {
     shared: Arc<PeerShared>,
     leader: ServerId,
     observer_port: Option<u16>,
+    /// For all attempts, including TLS and SASL.
+    limit: Duration,
     number: u64,
 }
 
@@ -92,7 +107,7 @@ impl Dial {
     /// Makes all attempts for one address, and sends the socket to `found` on success.
     fn try_address(&self, place: &Place, found: &Sender<(TcpStream, SocketAddr)>) {
         let options = &self.shared.options;
-        let end = Instant::now() + options.leader_connect_limit;
+        let end = Instant::now() + self.limit;
         for tries in 0..TRIES_MAX {
             if !self.is_wanted() {
                 return;

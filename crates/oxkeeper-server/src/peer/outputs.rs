@@ -1,5 +1,6 @@
 //! Executes the replica's peer outputs. It runs as part of the core.
 
+use super::learner_dial::MasterDial;
 use super::oracle::OracleFile;
 use super::role_events::RoleEvents;
 use super::shared::{PeerShared, Stage};
@@ -37,6 +38,8 @@ pub struct Peers {
     looking: bool,
     /// This observer has dialled a leader before.
     dialled_before: bool,
+    /// Dials of observer masters since this server last served.
+    master_dials: u32,
     /// The leader, while this server observes.
     observed: Option<ServerId>,
     pub(crate) oracle: Option<OracleFile>,
@@ -96,6 +99,7 @@ impl Peers {
             looking_since: Instant::now(),
             looking: true,
             dialled_before: false,
+            master_dials: 0,
             client: None,
             rng: Rng(random::from_system()),
             clock,
@@ -241,13 +245,15 @@ impl Peers {
         // Jitter keeps observers from all dialling at once (ZooKeeper's `Observer.waitForReconnectDelay`).
         let pause = if again { options.observer_reconnect_delay.mul_f64(self.rng.next_f64()) } else { Duration::ZERO };
         let observer_port = self.shared.observer_port.filter(|_| self.observed.is_some_and(|id| id != leader));
-        if observer_port.is_some() {
+        let master = observer_port.map(|port| MasterDial { port, failures: self.master_dials });
+        if master.is_some() {
+            self.master_dials = self.master_dials.saturating_add(1);
             tracing::info!("connecting to observer master {}", leader.0);
         } else if self.shared.observer_port.is_some() && self.observed.is_some() {
             tracing::warn!("no observer master is available; connecting to the leader");
         }
         self.shared.metrics.quorum.dialled.store(leader.0, Relaxed);
-        learner_dial::begin_at(&self.shared, leader, observer_port, pause);
+        learner_dial::begin_at(&self.shared, leader, master, pause);
     }
 
     pub(crate) fn is_observer_master(&self) -> bool {
@@ -263,6 +269,7 @@ impl Peers {
         });
         if is_serving {
             member.is_excluded.store(false, Relaxed);
+            self.master_dials = 0;
         } else {
             self.shared.reset_suspicion();
         }

@@ -2,10 +2,16 @@
 //!
 //! Each observer tries the followers in its own random order, which also spreads the observers of a failed master. The leader is
 //! the last resort: it may need this observer to establish its epoch, and only the leader can start a higher one.
+//!
+//! After a change of leader, the followers that were heard in the election come first. The others may have vanished like the
+//! former leader, although their election connections still look open, and the observer's clients are waiting.
 
 use oxkeeper_types::{Millis, ServerId};
 
 use crate::core::{Core, mixed};
+
+/// How many attempts per follower go to the new leader's supporters. They refuse observers until they are synchronised.
+const SUPPORTER_ATTEMPTS: usize = 2;
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Rotation {
@@ -16,6 +22,8 @@ pub(crate) struct Rotation {
     attempts: usize,
     /// Time spent in failed attempts since the last success.
     wasted: Millis,
+    /// The leader at the time of the last success.
+    served_under: Option<ServerId>,
 }
 
 impl Rotation {
@@ -27,8 +35,14 @@ impl Rotation {
         if followers.iter().any(|(_, id)| core.election.is_connected(*id)) {
             followers.retain(|(_, id)| core.election.is_connected(*id));
         }
-        followers.sort_unstable();
         let is_exhausted = self.attempts >= followers.len() && self.wasted >= core.init_time();
+        if self.served_under.is_some_and(|former| former != leader)
+            && self.attempts < SUPPORTER_ATTEMPTS * followers.len()
+            && followers.iter().any(|(_, id)| core.election.is_supporter(*id))
+        {
+            followers.retain(|(_, id)| core.election.is_supporter(*id));
+        }
+        followers.sort_unstable();
         match followers.iter().find(|(rank, _)| *rank > self.position).or(followers.first()) {
             Some(&(rank, follower)) if !is_exhausted && !core.election.is_to_vote(core.me()) => {
                 self.position = rank;
@@ -43,9 +57,9 @@ impl Rotation {
     }
 
     /// An immediate refusal counts as half a tick, which bounds the number of attempts.
-    pub fn on_end(&mut self, core: &Core, now: Millis, has_served: bool) {
+    pub fn on_end(&mut self, core: &Core, now: Millis, leader: ServerId, has_served: bool) {
         if has_served {
-            (self.attempts, self.wasted) = (0, Millis(0));
+            (self.attempts, self.wasted, self.served_under) = (0, Millis(0), Some(leader));
         } else {
             self.wasted = self.wasted + (now - self.attempt_began).max(core.half_tick());
         }

@@ -112,18 +112,20 @@ fn a_reconfiguration_is_relayed_with_its_leader() {
 fn dials(seed: u64, count: usize) -> Vec<i64> {
     let mut o = Bench::with(ZabOptions { seed, ..ZabOptions::new(ServerId(4), ensemble()) }, durable(1));
     o.zab.observer_master_bytes = Some(0);
-    let attempt = |_| {
-        let mut lines = o.pass(200);
-        for (from, state) in [(3, PeerState::Leading), (2, PeerState::Following)] {
-            let (leader, zxid, peer_epoch) = (ServerId(3), z(1, 1), Epoch(2));
-            let notification = Notification { state, leader, zxid, round: 7, peer_epoch, version: 2, config: None };
-            lines.extend(o.step(Input::Notification { from: ServerId(from), notification }));
-        }
-        let dialled = lines.iter().find_map(|line| line.strip_prefix("dial ")).unwrap().parse().unwrap();
-        assert_eq!(o.step(Input::LeaderUnreachable { leader: ServerId(dialled) }), ["looking"]);
-        dialled
-    };
-    (0..count).map(attempt).collect()
+    (0..count).map(|_| refused_dial(&mut o, 3, 2)).collect()
+}
+
+/// The server that the observer dials once it has heard `leader` and `follower`. The dial is refused.
+fn refused_dial(o: &mut Bench, leader: i64, follower: i64) -> i64 {
+    let mut lines = o.pass(200);
+    for (from, state) in [(leader, PeerState::Leading), (follower, PeerState::Following)] {
+        let (leader, zxid, peer_epoch) = (ServerId(leader), z(1, 1), Epoch(2));
+        let notification = Notification { state, leader, zxid, round: 7, peer_epoch, version: 2, config: None };
+        lines.extend(o.step(Input::Notification { from: ServerId(from), notification }));
+    }
+    let dialled = lines.iter().find_map(|line| line.strip_prefix("dial ")).unwrap().parse().unwrap();
+    assert_eq!(o.step(Input::LeaderUnreachable { leader: ServerId(dialled) }), ["looking"]);
+    dialled
 }
 
 #[test]
@@ -134,4 +136,19 @@ fn an_observer_rotates_through_the_followers_before_it_tries_the_leader() {
     assert_eq!(all[20..], [3, a, b, 3]);
     let first_choices = (0..100).filter(|seed| dials(*seed, 1) == [1]).count();
     assert!((30..70).contains(&first_choices), "{first_choices}");
+}
+
+#[test]
+fn after_a_change_of_leader_an_observer_first_dials_the_followers_that_it_heard() {
+    for seed in 0..20 {
+        let mut o = Bench::following_with(ZabOptions { seed, ..ZabOptions::new(ServerId(4), ensemble()) }, 1);
+        o.zab.observer_master_bytes = Some(0);
+        // The former leader, server 3, has vanished without closing its connection.
+        for peer in 1..=3 {
+            o.step(Input::ElectionLink { peer: ServerId(peer), up: true });
+        }
+        o.closed(9);
+        let dialled: Vec<i64> = (0..5).map(|_| refused_dial(&mut o, 2, 1)).collect();
+        assert_eq!(dialled, [1, 1, 1, 1, 3], "seed {seed}");
+    }
 }

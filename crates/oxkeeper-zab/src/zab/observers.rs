@@ -53,7 +53,7 @@ impl Zab {
             master.stop(out);
         }
         if let (Some(_), Role::Following(follower)) = (self.observer_master_bytes, &self.role) {
-            self.rotation.on_end(&self.core, now, follower.serves());
+            self.rotation.on_end(&self.core, now, follower.leader(), follower.serves());
         }
     }
 }
