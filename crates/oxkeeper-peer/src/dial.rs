@@ -18,8 +18,10 @@ pub fn connect(tls: Option<&PeerTls>, place: &Place, end: Instant) -> io::Result
         Ok(socket)
     };
     let mut last = io::Error::new(io::ErrorKind::NotFound, "no address");
-    for address in place.look_up()? {
-        let left = end.saturating_duration_since(Instant::now());
+    let addresses = place.look_up()?;
+    for (tried, &address) in addresses.iter().enumerate() {
+        // An address that drops packets must leave time for the others.
+        let left = end.saturating_duration_since(Instant::now()) / (addresses.len() - tried) as u32;
         if left.is_zero() {
             return Err(io::ErrorKind::TimedOut.into());
         }
