@@ -3,6 +3,7 @@
 use super::address::{Place, listen_address};
 use super::directory::Directory;
 use super::options::PeerOptions;
+use super::own_names::OwnAddress;
 use oxkeeper_machine::net::TcpListener;
 use oxkeeper_machine::time::Duration;
 use std::collections::BTreeMap;
@@ -73,6 +74,35 @@ impl Listeners {
         [Port::Election, Port::Quorum].into_iter().flat_map(|port| self.open(port, directory, options)).collect()
     }
 
+    /// Moves the listeners whose names resolve to other addresses now. Returns whether any has moved, and the failures.
+    /// The old ones stay open until every name has a listener, because DNS can be wrong or unavailable.
+    pub(super) fn follow(&mut self, addresses: &[OwnAddress]) -> (bool, Vec<io::Error>) {
+        let (mut has_moved, mut failed) = (false, Vec::new());
+        for OwnAddress { port, place, found } in addresses {
+            if place.literal().is_some() || found.iter().any(|address| self.has(&(*port, *address))) {
+                continue;
+            }
+            // The same choice as at start-up.
+            let Some(&address) = found.iter().min_by_key(|address| address.is_ipv6()) else { continue };
+            match self.open_at(*port, address) {
+                Ok(()) => {
+                    tracing::warn!(
+                        "this server's address {place} now resolves to {address}; moving the {} port",
+                        port.name()
+                    );
+                    has_moved = true;
+                }
+                Err(error) => failed.push(io::Error::new(error.kind(), format!("{place}: {error}"))),
+            }
+        }
+        if failed.is_empty() && addresses.iter().all(|own| !own.found.is_empty()) {
+            self.0.retain(|(port, address), _| {
+                addresses.iter().any(|own| own.port == *port && own.found.contains(address))
+            });
+        }
+        (has_moved, failed)
+    }
+
     /// Opens the missing listeners of one port, and returns the failures.
     fn open(&mut self, port: Port, directory: &Directory, options: &PeerOptions) -> Vec<io::Error> {
         let places = directory.own_places(port == Port::Election);
@@ -80,7 +110,10 @@ impl Listeners {
     }
 
     fn open_one(&mut self, port: Port, place: &Place, options: &PeerOptions) -> io::Result<()> {
-        let address = listen_address(place, options.listen_on_all)?;
+        self.open_at(port, listen_address(place, options.listen_on_all)?)
+    }
+
+    fn open_at(&mut self, port: Port, address: SocketAddr) -> io::Result<()> {
         if self.has(&(port, address)) {
             return Ok(());
         }
@@ -99,5 +132,28 @@ impl Listeners {
     }
     pub fn has(&self, place: &(Port, SocketAddr)) -> bool {
         self.0.contains_key(place)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_listener_follows_its_name_only_to_a_usable_address() {
+        let taken = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let [old, new] = ["127.0.0.1:0", "127.0.0.2:0"].map(|text| text.parse::<SocketAddr>().unwrap());
+        let mut listeners = Listeners(BTreeMap::new());
+        listeners.open_at(Port::Election, old).unwrap();
+        let mut follow = |found: &[SocketAddr]| {
+            let place = Place { host: "zk1".into(), port: 0 };
+            let (has_moved, failed) =
+                listeners.follow(&[OwnAddress { port: Port::Election, place, found: found.to_vec() }]);
+            (has_moved, failed.len(), listeners.iter().map(|((_, address), _)| *address).collect::<Vec<_>>())
+        };
+        assert_eq!(follow(&[]), (false, 0, vec![old]), "the lookup failed");
+        assert_eq!(follow(&[new, old]), (false, 0, vec![old]), "the name still includes the address");
+        assert_eq!(follow(&[taken.local_addr().unwrap()]), (false, 1, vec![old]));
+        assert_eq!(follow(&[new]), (true, 0, vec![new]));
     }
 }

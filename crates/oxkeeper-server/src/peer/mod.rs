@@ -4,6 +4,7 @@
 //! |---|---|
 //! | [`poll_thread`] | Polls the listeners and all election connections |
 //! | [`listeners`] | Binds both ports |
+//! | `own_names` | Notices a change of this server's IP address |
 //! | [`auth`] | SASL between servers |
 //! | [`shared`] | State shared by the peer threads |
 //! | [`election_mesh`] | One election connection for each pair of servers |
@@ -47,6 +48,7 @@ mod observer_port;
 pub mod options;
 pub mod oracle;
 pub mod outputs;
+mod own_names;
 pub mod poll_thread;
 pub(crate) mod queries;
 pub(crate) mod restore_barrier;

@@ -24,9 +24,9 @@ pub struct PeerOptions {
     pub bind_retries_max: Option<u32>,
     /// `cnxTimeout`: for a dial on the election port.
     pub election_connect_timeout: Duration,
-    /// For the greeting of an election connection: `quorumCnxnTimeoutMs`, or `syncLimit` ticks.
+    /// For the greeting of an election connection, and for a response on it: `quorumCnxnTimeoutMs`, or `syncLimit` ticks.
     pub greeting_timeout: Duration,
-    /// `tcpKeepAlive`
+    /// `tcpKeepAlive`. It has no effect: election connections always use keep-alives.
     pub keep_alive: bool,
     /// `multiAddress.enabled`: greetings list all addresses.
     pub multi_address: bool,
@@ -51,7 +51,15 @@ pub struct PeerOptions {
     pub members_file: Option<Arc<MembersFile>>,
 }
 
+/// A shorter limit would not survive one lost packet.
+const SILENCE_LIMIT_MIN: Duration = Duration::from_secs(2);
+
 impl PeerOptions {
+    /// How long an open election connection may be unresponsive.
+    pub(super) fn silence_limit(&self) -> Duration {
+        self.greeting_timeout.max(SILENCE_LIMIT_MIN)
+    }
+
     /// Wraps an accepted socket in TLS, if configured. Host name verification accepts any member's host.
     pub fn protect_accepted(&self, socket: TcpStream, directory: &CurrentDirectory) -> TcpStream {
         let Some(tls) = &self.tls else { return socket };

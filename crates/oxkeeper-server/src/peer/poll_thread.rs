@@ -5,6 +5,7 @@ use super::election_mesh::Mesh;
 use super::learner_listener::Learners;
 use super::listeners::{BIND_PAUSE, Listeners, Port};
 use super::observer_port::{self, ObserverPort};
+use super::own_names::{OwnAddress, OwnNames};
 use super::shared::{PeerShared, PollInbox};
 use crate::util::lock::lock;
 use oxkeeper_machine::net::{Poll, TcpListener, TcpStream};
@@ -36,6 +37,9 @@ pub struct PollThread {
     accept_again: Option<Instant>,
     /// When to retry the new addresses that could not be bound after a reconfiguration.
     bind_again: Option<Instant>,
+    own_names: OwnNames,
+    /// The last failure to follow a change of address, which is logged once.
+    move_failure: Option<String>,
 }
 
 impl PollThread {
@@ -43,11 +47,29 @@ impl PollThread {
         let mesh = Mesh::new(shared.clone());
         let learners = Learners::new(shared.clone());
         let (tokens, accept_again, bind_again) = (Vec::new(), None, None);
-        let observer_port = ObserverPort::default();
-        let mut thread =
-            PollThread { shared, poll, listeners, tokens, mesh, learners, observer_port, accept_again, bind_again };
+        let (observer_port, own_names) = (ObserverPort::default(), OwnNames::new(&shared));
+        let mut thread = PollThread {
+            shared,
+            poll,
+            listeners,
+            tokens,
+            mesh,
+            learners,
+            observer_port,
+            accept_again,
+            bind_again,
+            own_names,
+            move_failure: None,
+        };
         thread.watch_listeners()?;
         Ok(thread)
+    }
+
+    /// Forgets the listeners that have been closed.
+    fn retire_tokens(&mut self) {
+        for token in &mut self.tokens {
+            *token = token.filter(|place| self.listeners.has(place));
+        }
     }
 
     /// Registers the listeners that are not polled yet.
@@ -64,17 +86,29 @@ impl PollThread {
 
     /// Moves the listeners to this server's addresses in the new membership.
     fn rebind(&mut self) {
-        let (directory, options) = (self.shared.directory.get(), &self.shared.options);
-        self.listeners.leave_others(&directory, options);
-        for token in &mut self.tokens {
-            *token = token.filter(|place| self.listeners.has(place));
-        }
-        let failed = self.listeners.open_all(&directory, options);
+        let directory = self.shared.directory.get();
+        self.listeners.leave_others(&directory, &self.shared.options);
+        self.retire_tokens();
+        let failed = self.listeners.open_all(&directory, &self.shared.options);
         let watched = self.watch_listeners();
         for error in failed.iter().chain(watched.as_ref().err()) {
             tracing::error!("cannot move to this server's address in the new membership: {error}; trying again");
         }
         self.bind_again = (!failed.is_empty() || watched.is_err()).then(|| Instant::now() + BIND_PAUSE);
+    }
+
+    /// Moves the listeners to the addresses that this server's names resolve to now.
+    fn follow_names(&mut self, addresses: &[OwnAddress]) {
+        let (has_moved, failed) = self.listeners.follow(addresses);
+        if has_moved {
+            self.observer_port = ObserverPort::default();
+        }
+        self.retire_tokens();
+        let failure = failed.into_iter().chain(self.watch_listeners().err()).next().map(|error| error.to_string());
+        if let Some(error) = failure.as_ref().filter(|_| failure != self.move_failure) {
+            tracing::warn!("cannot move to this server's current address {error}. Check its DNS record; trying again");
+        }
+        self.move_failure = failure;
     }
 
     /// Runs until the server stops.
@@ -107,6 +141,9 @@ impl PollThread {
             if self.bind_again.is_some_and(|at| at <= now) {
                 self.rebind();
             }
+            if let Some(addresses) = self.own_names.poll(&self.shared, now) {
+                self.follow_names(&addresses);
+            }
             self.mesh.on_time(self.poll.registry(), now);
             self.learners.on_time(now);
             self.observer_port.update(&self.shared, &self.poll, now);
@@ -116,7 +153,7 @@ impl PollThread {
 
     fn poll_timeout(&self) -> Duration {
         let times = [self.mesh.next_time(), self.learners.next_time(), self.accept_again, self.bind_again];
-        let next = times.into_iter().flatten().chain(self.observer_port.retry_at).min();
+        let next = times.into_iter().flatten().chain(self.observer_port.retry_at).chain(self.own_names.due).min();
         next.map_or(POLL_TIMEOUT_MAX, |at| at.saturating_duration_since(Instant::now())).min(POLL_TIMEOUT_MAX)
     }
 
