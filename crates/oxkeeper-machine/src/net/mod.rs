@@ -147,6 +147,17 @@ impl TcpStream {
             Stream::Secured(secured) => SockRef::from(secured.socket()).set_keepalive(keepalive),
         }
     }
+    /// Makes the close a reset if the kernel holds output that it has not sent yet, which a normal close would have to follow.
+    /// It has an effect only on Linux.
+    #[doc(hidden)]
+    pub fn discard_unsent_on_close(&self) -> io::Result<()> {
+        let socket = match &self.0 {
+            Stream::Real(socket) => socket,
+            Stream::Simulated(_) => return Ok(()),
+            Stream::Secured(secured) => secured.socket(),
+        };
+        if has_unsent(socket)? { SockRef::from(socket).set_linger(Some(Duration::ZERO)) } else { Ok(()) }
+    }
 
     /// Blocks until data or the end of the stream arrives, without consuming it.
     pub fn wait_readable(&self) -> io::Result<()> {
@@ -348,6 +359,19 @@ impl Drop for TcpListener {
             simulation().expect("simulated sockets have a machine").close(*id);
         }
     }
+}
+
+#[cfg(target_os = "linux")]
+fn has_unsent(socket: &std::net::TcpStream) -> io::Result<bool> {
+    use rustix::ioctl::{Getter, Opcode, ioctl};
+    /// From `linux/sockios.h`.
+    const SIOCOUTQNSD: Opcode = 0x894B;
+    // SAFETY: this request writes one `int`.
+    Ok(unsafe { ioctl(socket, Getter::<SIOCOUTQNSD, std::ffi::c_int>::new()) }? > 0)
+}
+#[cfg(not(target_os = "linux"))]
+fn has_unsent(_: &std::net::TcpStream) -> io::Result<bool> {
+    Ok(false)
 }
 
 fn would_block() -> io::Error {

@@ -5,6 +5,7 @@
 //! A client that does not read its responses is not served further, which bounds its buffers.
 
 use super::accept;
+use super::activity::Activity;
 use super::io_thread::{Buffers, READ_BYTES};
 use super::large_read::LargeRead;
 use super::port::ClientPort;
@@ -62,7 +63,7 @@ pub struct Connection {
     /// Whether TLS detection and the handshake are complete, so that any client certificate is known.
     is_settled: bool,
     /// The socket may have unread input.
-    readable: bool,
+    pub(super) readable: bool,
     /// The client has closed its side. No further event will come, so reading must continue to the end of the stream.
     pub(super) peer_closed: bool,
     /// The work done in this turn, apart from its output.
@@ -78,6 +79,9 @@ pub struct Connection {
     pub(super) blocked_since: Option<u64>,
     /// The session is already in the thread's list of active sessions.
     pub touched: bool,
+    pub(super) activity: Activity,
+    /// The connection closes without waiting for the client to read its output.
+    drops_backlog: bool,
     /// The core must be notified when this connection closes.
     pub(super) known_to_core: bool,
 }
@@ -118,6 +122,8 @@ impl Connection {
             stalled_since: None,
             blocked_since: None,
             touched: false,
+            activity: Activity::default(),
+            drops_backlog: false,
             known_to_core: false,
         })
     }
@@ -151,15 +157,18 @@ impl Connection {
         // Reads drive the TLS handshake, including the steps that write.
         self.readable |= readable || peer_closed || !self.is_settled;
         self.peer_closed |= peer_closed;
+        self.activity.on_event();
     }
 
     /// Processes the available input and output.
     pub(crate) fn run_turn(&mut self, port: &ClientPort, scratch: &mut Buffers) -> Turn {
         self.take_sender_back();
+        let unsent_bytes = self.sender.waiting();
         let turn = match self.process(port, scratch) {
             Turn::Open if self.sender.can_send_more() => Turn::Again,
             turn => turn,
         };
+        self.touch_if_active(port, scratch, unsent_bytes);
         if turn == Turn::Open && self.waits_for_core_only() {
             self.link.sender.lend(self.sender.lend());
             self.sender_is_lent = true;
@@ -188,8 +197,11 @@ impl Connection {
             return self.on_write_error(&error);
         }
         if self.is_closing() {
-            let is_over = self.sender.waiting() == 0 || self.link.outbox.has_overflowed();
-            return if is_over { Turn::Closed } else { Turn::Open };
+            // The session may expire or move while the client reads the remaining output.
+            if self.link.outbox.is_urgent() {
+                self.drops_backlog |= self.must_drop_backlog(&self.link.outbox.drain(&mut Vec::new()));
+            }
+            return if self.is_over() { Turn::Closed } else { Turn::Open };
         }
         if self.is_reading_in_slices() {
             return self.advance_large_read(port, &mut scratch.large_reads).unwrap_or_else(|end| {
@@ -202,10 +214,10 @@ impl Connection {
         }
         let mut out = std::mem::take(&mut scratch.write);
         let drained = self.link.outbox.drain(&mut out);
-        let drained_overflowed = drained.overflowed;
         (self.work, self.interrupted) = (0, false);
         let done = self
             .absorb(port, drained)
+            .and_then(|()| self.check_handshake())
             .and_then(|()| self.check_keeper_support(port))
             .and_then(|()| self.take_pending(port, scratch, &mut out))
             .and_then(|()| self.read_and_take(port, scratch, &mut out));
@@ -213,7 +225,7 @@ impl Connection {
             self.finish(port, end);
         }
         // A client that is disconnected for not reading gets no more output.
-        if self.is_closing() && drained_overflowed {
+        if self.is_closing() && self.link.outbox.has_overflowed() {
             out.clear();
         }
         let sent = self.sender.send(&mut out);
@@ -222,13 +234,40 @@ impl Connection {
         scratch.write = out;
         match sent {
             Err(error) => self.on_write_error(&error),
-            Ok(()) if self.is_closing() && self.sender.waiting() == 0 => Turn::Closed,
+            Ok(()) if self.is_over() => Turn::Closed,
             Ok(()) if self.stalled_since.is_some() && !self.sender.can_send_more() => Turn::Stalled,
             Ok(()) if self.interrupted || self.is_reading_in_slices() || self.readable && self.may_read(port) => {
                 Turn::Again
             }
             Ok(()) => Turn::Open,
         }
+    }
+
+    /// Input stays unread between the connect response and [`Notice::Established`], which may take seconds. The core keeps
+    /// the session alive meanwhile, so it must learn of a client that has left.
+    fn check_handshake(&self) -> Result<(), End> {
+        if self.peer_closed && self.protocol.phase() == Phase::Handshaking && self.sender.order.outstanding() == 0 {
+            return Err(End::Because("closed by the client while its session was being resumed".into()));
+        }
+        Ok(())
+    }
+
+    fn is_over(&self) -> bool {
+        self.is_closing() && (self.sender.waiting() == 0 || self.drops_backlog)
+    }
+
+    /// Whether the client must learn at once that this connection no longer keeps its session: it believes otherwise for as
+    /// long as output arrives. ZooKeeper discards its queue too (`NIOServerCnxn.close`).
+    fn must_drop_backlog(&self, drained: &Drained<Notice>) -> bool {
+        drained.overflowed
+            || drained.notices.iter().any(|notice| match notice {
+                Notice::Established { .. } => false,
+                // With a session, the connection is being shed.
+                Notice::Done => self.has_session(),
+                Notice::Close(reason) => {
+                    matches!(reason, CloseReason::SessionExpired | CloseReason::SessionMoved | CloseReason::NotServing)
+                }
+            })
     }
 
     /// Each turn processes at least one request, whatever the limit.
@@ -243,7 +282,7 @@ impl Connection {
         Turn::Closed
     }
 
-    /// Stops processing requests and logs the reason. Remaining output is still sent.
+    /// Stops processing requests and logs the reason. Remaining output is still sent, unless `drops_backlog` is set.
     fn finish(&mut self, port: &ClientPort, end: End) {
         if self.is_closing() {
             return;
@@ -269,6 +308,7 @@ impl Connection {
     pub(super) fn absorb(&mut self, port: &ClientPort, drained: Drained<Notice>) -> Result<(), End> {
         let metrics = &port.metrics.io[self.link.thread];
         self.sender.account(port, metrics, &self.link.figures, (drained.frames, drained.replies));
+        self.drops_backlog |= self.must_drop_backlog(&drained);
         if drained.overflowed {
             self.sender.forget_unsent();
             return Err(End::Because(
@@ -338,6 +378,7 @@ impl Connection {
                 Err(error) => return Err(End::Because(format!("read failed: {error}"))),
             };
             self.work += n;
+            self.activity.on_read();
             // A short read means that the socket is empty; more input will raise an event.
             self.readable = !self.sender.socket.is_emptied(n, READ_BYTES) || self.peer_closed;
             let read = std::mem::take(&mut scratch.read);
@@ -430,6 +471,11 @@ impl Connection {
         if !self.is_settled {
             bump(&port.metrics.io[self.link.thread].tls_settled, 1);
         }
+        if self.drops_backlog
+            && let Err(error) = self.sender.socket.discard_unsent_on_close()
+        {
+            tracing::debug!("discarding the output for /{}: {error}", socket_text(self.link.peer));
+        }
         // Unread input would turn the close into a reset, which can overtake the last response.
         if self.sender.socket.shutdown(std::net::Shutdown::Write).is_ok() {
             for _ in 0..FINAL_READS_MAX {
@@ -473,3 +519,6 @@ fn close_text(port: &ClientPort, reason: CloseReason) -> End {
         CloseReason::NotServing => port.serving.admission().err().unwrap_or(NotServing::NoLeader).to_string(),
     })
 }
+
+#[cfg(test)]
+mod tests;

@@ -121,6 +121,7 @@ impl Connection {
             Slice::Done(done, chunks) => {
                 let (read, bytes) = (&running.read, chunks.iter().map(Vec::len).sum());
                 chunks.into_iter().for_each(|chunk| self.sender.queue(chunk));
+                self.activity.on_late_response();
                 self.record_read(port, read.request(), done, read.zxid(), bytes);
                 self.account_large_read(port, read.request(), bytes, running.times);
             }

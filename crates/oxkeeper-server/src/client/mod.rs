@@ -2,6 +2,7 @@
 
 pub mod accept;
 mod accounting;
+mod activity;
 pub mod admission;
 pub mod connection;
 mod descriptor_budget;

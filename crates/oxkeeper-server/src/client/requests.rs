@@ -9,7 +9,6 @@ use super::protocol::{Action, Message, ProtocolError, Request, write_status};
 use crate::observability::metrics::bump;
 use crate::shared::connection::order::{Class, InCore};
 use crate::shared::core_queue::CoreEvent;
-use crate::shared::state::SharedState;
 use crate::util::clock::to_millis;
 use crate::util::lock::lock;
 use oxkeeper_machine::sync::atomic::Ordering::Relaxed;
@@ -33,22 +32,13 @@ pub enum End {
     Because(String),
 }
 
-/// The locks that the reads of one buffer share. The first read takes them.
+/// The locks that the reads of one buffer share. The first read takes them. The read lock must not be taken again meanwhile:
+/// the core may wait for the write lock between the two.
 #[derive(Default)]
 struct Reading<'s> {
     state: Option<RwLockReadGuard<'s, State>>,
     namespaces: Option<MutexGuard<'s, Namespaces>>,
     tally: Tally<'s>,
-}
-
-impl Reading<'_> {
-    /// A thread that holds the read lock must not take it again: the core may wait for the write lock between the two.
-    fn last_processed(&self, shared: &SharedState<State>) -> Zxid {
-        match &self.state {
-            Some(state) => state.tree.last_processed(),
-            None => shared.read().tree.last_processed(),
-        }
-    }
 }
 
 /// Without a leader no request gets a response, so that no client trusts its session for longer than with ZooKeeper. The
@@ -166,9 +156,7 @@ impl Connection {
         if is_held(port) {
             return false;
         }
-        if !std::mem::replace(&mut self.touched, true) {
-            scratch.touched.push(self.protocol.session());
-        }
+        self.touch(scratch);
         true
     }
 
@@ -345,13 +333,13 @@ impl Connection {
 
     /// Submits a request to the core, subject to the server's limits. Returns false if it must wait.
     #[inline]
-    fn submit(
+    fn submit<'s>(
         &mut self,
-        port: &ClientPort,
+        port: &'s ClientPort,
         scratch: &mut Buffers,
         (op, request): (OpCode, Request),
         now: Millis,
-        reading: &Reading,
+        reading: &mut Reading<'s>,
         out: &mut Vec<u8>,
     ) -> Result<bool, End> {
         let Request { xid, body, frame_bytes, .. } = request;
@@ -372,12 +360,14 @@ impl Connection {
             bump(&metrics.stale_requests, 1);
         }
         if self.is_throttled(port, op, now) {
-            if !self.may_respond_locally() {
+            // The response must follow the events up to its zxid: a client that reconnects does not ask for them again.
+            if !self.may_respond_locally() || !self.lock_state(port, reading, out)? {
                 return Ok(false);
             }
+            let zxid = reading.state.as_ref().expect("taken above").tree.last_processed();
             self.stalled_since = None;
             bump(&metrics.throttled_ops, 1);
-            write_status(xid, reading.last_processed(&port.serving.handover), ErrorCode::ThrottledOp, out);
+            write_status(xid, zxid, ErrorCode::ThrottledOp, out);
             return Ok(true);
         }
         self.stalled_since = None;
@@ -448,34 +438,5 @@ impl Connection {
             )));
         }
         Ok(u32::try_from(bytes).expect("frames are below 2 GiB"))
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use oxkeeper_machine::sync::Arc;
-    use oxkeeper_machine::sync::mpsc::channel;
-    use oxkeeper_machine::time::Duration;
-    use oxkeeper_tree::{Tree, TreeOptions};
-
-    /// With `enableEagerACLCheck`, a throttled write gets its response while the read lock is held.
-    #[test]
-    fn reader_responds_while_core_waits_for_write_lock() {
-        let shared = Arc::new(SharedState::new(State { tree: Tree::new(TreeOptions::default()) }));
-        let (held, wait_held) = channel();
-        let (responded, wait_responded) = channel();
-        let reader = shared.clone();
-        std::thread::spawn(move || {
-            let reading = Reading { state: Some(reader.read()), ..Reading::default() };
-            held.send(()).unwrap();
-            // The core is most likely waiting by then. If not, the test passes trivially.
-            oxkeeper_machine::thread::sleep(Duration::from_millis(100));
-            responded.send(reading.last_processed(&reader)).unwrap();
-        });
-        wait_held.recv().unwrap();
-        let core = std::thread::spawn(move || drop(shared.write()));
-        assert_eq!(wait_responded.recv_timeout(Duration::from_secs(60)), Ok(Zxid::ZERO), "deadlock");
-        core.join().unwrap();
     }
 }

@@ -7,6 +7,7 @@ use crate::shared::connection::handle::{ConnectionHandle, ConnectionStats};
 pub use crate::shared::connection::sender::Sender;
 use oxkeeper_machine::sync::atomic::Ordering::Relaxed;
 use oxkeeper_types::OpCode;
+use oxkeeper_types::limits::TOUCH_DELAY_MS_MAX;
 
 impl Sender {
     /// Accounts for outgoing frames, of which `replies` are responses to the oldest requests in flight.
@@ -28,6 +29,7 @@ impl Sender {
         for _ in 0..replies {
             let request = self.order.answered();
             let latency = (now.monotonic - request.since).0.max(0);
+            self.has_late_response |= latency > TOUCH_DELAY_MS_MAX;
             // ZooKeeper counts whatever has no transaction as a read.
             let is_sync = request.op == OpCode::Sync.number();
             let summary = if is_sync { &metrics.read_latency } else { &metrics.update_latency };
@@ -46,7 +48,7 @@ impl Sender {
 }
 
 /// For the core: sends the connection's outbox through its lent sender. Returns false if the I/O thread must be
-/// notified instead. `out` is a scratch buffer, empty before and after.
+/// notified. `out` is a scratch buffer, empty before and after.
 pub fn answer(link: &ConnectionHandle, port: &ClientPort, out: &mut Vec<u8>) -> bool {
     let all_sent = link.sender.with(|sender| {
         if link.outbox.is_urgent() {
@@ -54,7 +56,7 @@ pub fn answer(link: &ConnectionHandle, port: &ClientPort, out: &mut Vec<u8>) -> 
         }
         let drained = link.outbox.drain(out);
         sender.account(port, port.metrics.of_core(), &link.figures, (drained.frames, drained.replies));
-        sender.send_borrowed(out)
+        sender.send_borrowed(out) && !sender.has_late_response
     });
     all_sent == Some(true)
 }

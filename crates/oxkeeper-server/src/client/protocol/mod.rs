@@ -165,6 +165,11 @@ impl Protocol {
         (self.phase == Phase::Established && !self.identity.meets_enforcement(options)).then_some(self.since)
     }
 
+    /// Whether the connection is established and has the authentication that the server enforces.
+    pub fn is_authorised(&self, options: &AuthOptions) -> bool {
+        self.phase == Phase::Established && self.identity.meets_enforcement(options)
+    }
+
     /// Responds to a valid SASL token. The identity in `step` is the ID for ACLs.
     pub fn on_sasl_step(&mut self, xid: Xid, step: &ServerStep, options: &AuthOptions, out: &mut Vec<u8>) {
         self.identity.on_sasl_step(xid, step, options, out);

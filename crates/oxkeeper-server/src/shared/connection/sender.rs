@@ -26,6 +26,8 @@ pub struct Sender {
     is_blocked: bool,
     /// A write error that occurred while the sender was lent out.
     failed: Option<io::Error>,
+    /// A response came long after its request renewed the session, so the owning thread must renew it again.
+    pub(crate) has_late_response: bool,
 }
 
 impl Sender {
@@ -34,7 +36,16 @@ impl Sender {
     }
 
     fn with_order(socket: Arc<TcpStream>, order: Order) -> Sender {
-        Sender { socket, order, unsent: VecDeque::new(), offset: 0, unsent_bytes: 0, is_blocked: false, failed: None }
+        Sender {
+            socket,
+            order,
+            unsent: VecDeque::new(),
+            offset: 0,
+            unsent_bytes: 0,
+            is_blocked: false,
+            failed: None,
+            has_late_response: false,
+        }
     }
 
     /// Moves the state into a new sender for lending, and leaves this one empty.
