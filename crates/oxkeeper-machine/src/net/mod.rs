@@ -2,6 +2,7 @@
 
 mod poll;
 mod reserved;
+mod send_queue;
 mod simulated;
 
 pub use crate::simulation::Event;
@@ -153,27 +154,32 @@ impl TcpStream {
         /// The kernel's limit for the keep-alive timers.
         const SECONDS_MAX: u64 = 32_767;
         const PROBES: u32 = 4;
-        let socket = match &self.0 {
-            Stream::Real(socket) => SockRef::from(socket),
-            Stream::Simulated(_) => return Ok(()),
-            Stream::Secured(secured) => SockRef::from(secured.socket()),
-        };
+        let Some(socket) = self.kernel_socket().map(SockRef::from) else { return Ok(()) };
         let whole = |time: Duration| Duration::from_secs(time.as_secs().clamp(1, SECONDS_MAX));
         #[cfg(target_os = "linux")]
         socket.set_tcp_user_timeout(Some(limit.min(Duration::from_secs(SECONDS_MAX))))?;
         let (idle, interval) = (whole(limit / 2), whole(limit / 2 / PROBES));
         socket.set_tcp_keepalive(&TcpKeepalive::new().with_time(idle).with_interval(interval).with_retries(PROBES))
     }
-    /// Makes the close a reset if the kernel holds output that it has not sent yet, which a normal close would have to follow.
+    /// Makes the close a reset if the kernel holds output that it cannot deliver yet, which a normal close would have to follow.
     /// It has an effect only on Linux.
     #[doc(hidden)]
     pub fn discard_unsent_on_close(&self) -> io::Result<()> {
-        let socket = match &self.0 {
-            Stream::Real(socket) => socket,
-            Stream::Simulated(_) => return Ok(()),
-            Stream::Secured(secured) => secured.socket(),
-        };
-        if has_unsent(socket)? { SockRef::from(socket).set_linger(Some(Duration::ZERO)) } else { Ok(()) }
+        let Some(socket) = self.kernel_socket() else { return Ok(()) };
+        let is_stuck = send_queue::has_unsent(socket)? || self.is_retransmitting();
+        if is_stuck { SockRef::from(socket).set_linger(Some(Duration::ZERO)) } else { Ok(()) }
+    }
+    /// Whether the peer's acknowledgements are overdue. It is known only on Linux.
+    #[doc(hidden)]
+    pub fn is_retransmitting(&self) -> bool {
+        self.kernel_socket().is_some_and(|socket| send_queue::is_retransmitting(socket).unwrap_or(false))
+    }
+    fn kernel_socket(&self) -> Option<&std::net::TcpStream> {
+        match &self.0 {
+            Stream::Real(socket) => Some(socket),
+            Stream::Simulated(_) => None,
+            Stream::Secured(secured) => Some(secured.socket()),
+        }
     }
 
     /// Blocks until data or the end of the stream arrives, without consuming it.
@@ -376,19 +382,6 @@ impl Drop for TcpListener {
             simulation().expect("simulated sockets have a machine").close(*id);
         }
     }
-}
-
-#[cfg(target_os = "linux")]
-fn has_unsent(socket: &std::net::TcpStream) -> io::Result<bool> {
-    use rustix::ioctl::{Getter, Opcode, ioctl};
-    /// From `linux/sockios.h`.
-    const SIOCOUTQNSD: Opcode = 0x894B;
-    // SAFETY: this request writes one `int`.
-    Ok(unsafe { ioctl(socket, Getter::<SIOCOUTQNSD, std::ffi::c_int>::new()) }? > 0)
-}
-#[cfg(not(target_os = "linux"))]
-fn has_unsent(_: &std::net::TcpStream) -> io::Result<bool> {
-    Ok(false)
 }
 
 fn would_block() -> io::Error {

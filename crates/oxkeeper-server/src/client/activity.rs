@@ -12,6 +12,8 @@
 use super::connection::Connection;
 use super::io_thread::Buffers;
 use super::port::ClientPort;
+use oxkeeper_machine::sync::atomic::Ordering::Relaxed;
+use oxkeeper_types::Millis;
 
 /// With this much unread input the receive window may be closed. Linux's default buffer holds at least four times as much.
 const WINDOW_BYTES_MIN: usize = 16 << 10;
@@ -24,9 +26,15 @@ pub(super) struct Activity {
     has_event: bool,
     /// The input in the socket that has already counted.
     unread_bytes: usize,
+    /// When the session was last reported as active, or the connection was opened.
+    pub reported_at: Millis,
 }
 
 impl Activity {
+    pub fn new(now: Millis) -> Activity {
+        Activity { reported_at: now, ..Activity::default() }
+    }
+
     pub fn on_event(&mut self) {
         self.has_event = true;
     }
@@ -58,6 +66,14 @@ impl Connection {
         if !std::mem::replace(&mut self.touched, true) {
             scratch.touched.push(self.protocol.session());
         }
+    }
+
+    /// Whether the client's packets are lost, although ours may arrive. A watch event then keeps it from timing out, so it needs
+    /// a reset before its session expires.
+    pub(super) fn is_one_way(&self, now: Millis) -> bool {
+        let patience = Millis(i64::from(self.link.figures.timeout_ms.load(Relaxed)) * 2 / 3);
+        let is_silent = self.has_session() && !self.touched && now - self.activity.reported_at > patience;
+        is_silent && self.sender.socket.is_retransmitting()
     }
 
     /// Ends a turn that began with `unsent_bytes` of output.

@@ -81,7 +81,7 @@ pub struct Connection {
     pub touched: bool,
     pub(super) activity: Activity,
     /// The connection closes without waiting for the client to read its output.
-    drops_backlog: bool,
+    pub(super) drops_backlog: bool,
     /// The core must be notified when this connection closes.
     pub(super) known_to_core: bool,
 }
@@ -122,7 +122,7 @@ impl Connection {
             stalled_since: None,
             blocked_since: None,
             touched: false,
-            activity: Activity::default(),
+            activity: Activity::new(now.monotonic),
             drops_backlog: false,
             known_to_core: false,
         })

@@ -6,6 +6,7 @@ use super::connection::{Connection, Turn};
 use super::host::{GUESTS, Host};
 use super::large_read::LargeReads;
 use super::port::{ClientPort, Inbox};
+use super::protocol::Phase;
 use crate::observability::metrics::bump;
 use crate::observability::traffic::Sampler;
 use crate::shared::core_queue::CoreEvent;
@@ -443,11 +444,14 @@ impl IoThread {
         let touched = std::mem::take(&mut self.scratch.touched);
         self.scratch.submitted.push(CoreEvent::Input(Input::Touched(touched)));
         for (_, connection) in &mut self.connections {
-            connection.touched = false;
+            if std::mem::take(&mut connection.touched) {
+                connection.activity.reported_at = now;
+            }
         }
     }
 
-    /// Closes connections that have not sent a connect request, authenticated or read their final output in time.
+    /// Closes connections that have not sent a connect request, authenticated or read their final output in time, and those
+    /// that work in one direction only.
     fn sweep(&mut self, now: Millis) {
         self.last_sweep = now;
         let timeout = self.port.options.handshake_timeout;
@@ -457,12 +461,16 @@ impl IoThread {
             .filter(|(_, c)| {
                 c.is_waited_for_since().is_some_and(|since| now - since > timeout)
                     || c.is_login_overdue(&self.port, now)
+                    || c.is_one_way(now)
             })
             .map(|(slot, _)| slot)
             .collect();
         for slot in late {
             if self.connections[slot].is_login_overdue(&self.port, now) {
                 self.connections[slot].log_close("the client did not authenticate in time");
+            } else if self.connections[slot].protocol.phase() == Phase::Established {
+                self.connections[slot].drops_backlog = true;
+                self.connections[slot].log_close("the client has sent nothing for two thirds of its session timeout, and does not acknowledge packets");
             } else if !self.connections[slot].is_closing() {
                 bump(&self.port.metrics.io[self.index].handshakes_expired, 1);
                 self.connections[slot].log_close("no connect request in time (nio.sessionlessCnxnTimeout)");
