@@ -11,7 +11,8 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-const DIRECTORY: &str = ".incidents";
+/// The name of that directory. It holds none of the replicated data.
+pub const DIRECTORY: &str = ".incidents";
 
 /// A session's address and identity on one member.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]

@@ -4,6 +4,7 @@ use super::point::{self, Point};
 use crate::archive::{Archive, create_dir_durably, list};
 use crate::console::{Progress, note, print};
 use crate::error::{Result, fatal};
+use oxkeeper_incident::records;
 use oxkeeper_storage::dir_lock::{DirLock, LOCK_FILE};
 use oxkeeper_storage::names::{INITIALIZE, VERSION_DIR};
 use oxkeeper_storage::recovery::restore::{EPOCH_MAX, STAGING, highest_epoch, install, stage};
@@ -105,7 +106,8 @@ fn require_no_data(dirs: &[PathBuf; 2]) -> Result {
     for dir in dirs {
         for name in list(dir)? {
             let path = dir.join(&name);
-            let is_harmless = ["myid", "lost+found", INITIALIZE, LOCK_FILE].contains(&name.as_str())
+            let is_harmless = ["myid", "lost+found", INITIALIZE, LOCK_FILE, records::DIRECTORY]
+                .contains(&name.as_str())
                 || name.contains(".cfg")
                 || name.ends_with(".pid")
                 || dirs.iter().any(|nested| nested.starts_with(&path))

@@ -174,6 +174,16 @@ fn a_point_outside_the_archive_is_refused() {
 }
 
 #[test]
+fn incident_records_do_not_count_as_data() {
+    let scratch = Scratch::new("archive-incidents");
+    let (target, records) = (scratch.0.join("emptied"), scratch.0.join("emptied/.incidents"));
+    std::fs::create_dir_all(&records).unwrap();
+    std::fs::write(records.join("events.jsonl"), "{}\n").unwrap();
+    run("restore", &[&golden("archive"), &target]).ok();
+    assert!(target.join("version-2/currentEpoch").exists() && records.join("events.jsonl").exists());
+}
+
+#[test]
 fn a_restore_overwrites_nothing() {
     let (archive, scratch) = (golden("archive"), Scratch::new("archive-over"));
     let used = scratch.0.join("used");
