@@ -1,6 +1,7 @@
 """Runs scenarios on Oxkeeper and, with TEST_FULL=yes, on ZooKeeper, and fails where Oxkeeper is worse. `run` starts this."""
 
 import json
+import math
 import os
 import shutil
 import signal
@@ -16,7 +17,7 @@ from trial import Result
 
 FULL = os.environ.get("TEST_FULL") == "yes"
 SERVERS = {"Oxkeeper": os.path.abspath(os.environ["OXKEEPER_BIN"])} | ({"ZooKeeper": ZOOKEEPER} if FULL else {})
-JOBS = int(os.environ.get("PARTITIONS_JOBS", "3"))
+JOBS = int(os.environ.get("PARTITIONS_JOBS", "4"))
 TRIAL_SECONDS = 300
 FAILURE_LOGS = ROOT / "target/test-logs/partitions"
 
@@ -51,7 +52,7 @@ def finish(wanted, queue):
 
 
 def summary(result):
-    parts = [f"{what} after {seconds:.1f} s" for what, seconds in result.seconds.items()]
+    parts = [f"{what} after {seconds:.1f} s" for what, seconds in result.seconds.items() if seconds < math.inf]
     if result.sessions:
         counts = f"{len(result.overlaps)} overlaps, {len(result.expired)} expired, {len(result.disconnected)} disconnected"
         parts.insert(0, f"{counts} of {result.sessions} sessions")

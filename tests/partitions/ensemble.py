@@ -25,10 +25,11 @@ def connect_string(servers):
     return ",".join(f"{server.host.address}:{server.port}" for server in servers)
 
 
-def connect(servers):
+def connect(servers, blocking=True):
     """A session in the router's namespace, where no network fault applies."""
     client = KazooClient(connect_string(servers), timeout=40, connection_retry={"max_tries": -1, "max_delay": 0.5})
-    client.start(TIMEOUT)
+    connected = client.start_async()
+    assert not blocking or connected.wait(TIMEOUT), "no server accepted the session"
     return client
 
 

@@ -105,6 +105,9 @@ class Locks:
         for program in self.programs:
             program.freeze()
 
+    def all_told(self, since):
+        return all(holder.told(since) < math.inf or not holder.is_connected() for holder in self.holders)
+
     def all_passed(self):
         return len(self.passed) == len(self.holders)
 

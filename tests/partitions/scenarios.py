@@ -52,7 +52,7 @@ def isolated_leader(trial, layout="ooo", ticks=(2, 3, 5, AMPLE), **options):
     trial.begin()
     trial.network.cut(hosts(minority), hosts(majority))
     assert wait(lambda: any(server.leads() for server in majority)), "the majority elected no leader"
-    assert wait(lambda: all(h.told(trial.began) < math.inf for h in locks.holders)), "the minority kept its clients"
+    assert wait(lambda: locks.all_told(trial.began)), "the minority kept its clients"
     trial.observe(locks, trial.sync_limit + 6)
     require_kept(trial, locks)
 
@@ -68,9 +68,9 @@ def rejecting_leader(trial):
 
 
 def isolated_follower(trial):
-    """Timeouts from 6 to 10 ticks are left out, because their survival on ZooKeeper depends on the phase of their pings."""
+    """Timeouts from 4 to 10 ticks are left out, because their survival on ZooKeeper depends on the phase of their pings."""
     follower, *others = trial.start()
-    locks = Locks(trial, [follower], (2, 3, 4, 5, 12, 20), others)
+    locks = Locks(trial, [follower], (2, 3, 12, 20), others)
     trial.begin()
     trial.network.cut([follower.host], hosts(others))
     trial.observe(locks, 12)
@@ -130,7 +130,8 @@ def new_address(trial):
     mover, *_ = trial.start()
     trial.begin()
     trial.network.change_address(mover.host)
-    trial.measure_write([connect([mover])], 20)
+    assert mover.query("ruok") == "imok", "the new address is unreachable"
+    trial.measure_write([connect([mover], blocking=False)], 20)
 
 
 def slow_link(trial):

@@ -59,7 +59,7 @@ class Trial:
         """Records that `what` happened at the time `at`, which is infinite if it did not."""
         seconds, limit = at - self.began, limit_ticks * self.tick
         self.result.seconds[what] = seconds
-        self.require(seconds <= limit, f"{what} took longer than {limit:.1f} s")
+        self.require(seconds <= limit, f"{what} did not happen within {limit:.1f} s")
 
     def measure_write(self, clients, limit_ticks):
         """Measures the time until each client has completed a write."""
