@@ -68,9 +68,9 @@ def rejecting_leader(trial):
 
 
 def isolated_follower(trial):
-    """Timeouts from 4 to 10 ticks are left out, because their survival on ZooKeeper depends on the phase of their pings."""
+    """The follower loses its peers. On ZooKeeper it keeps responding to pings while its short sessions expire."""
     follower, *others = trial.start()
-    locks = Locks(trial, [follower], (2, 3, 12, 20), others)
+    locks = Locks(trial, [follower], (2, 3, 4, 5, 8, 12, 20), others)
     trial.begin()
     trial.network.cut([follower.host], hosts(others))
     trial.observe(locks, 12)
