@@ -150,6 +150,19 @@ def slow_link(trial):
     trial.observe(locks, 0)
 
 
+def one_way_client(trial, timeout=6):
+    """Only the clients' packets are lost. An event restarts their timers shortly before they would give up."""
+    follower, _, leader = trial.start()
+    locks, writer = Locks(trial, [follower], [timeout], [leader], ["java"]), connect([leader])
+    trial.begin()
+    trial.network.block([locks.host], hosts(trial.servers))
+    trial.sleep_until(timeout * 0.55)
+    writer.create("/events")
+    trial.require(wait(locks.all_passed), "the session did not expire")
+    trial.observe(locks, 0)
+    trial.require(locks.holders[0].times("event"), "the event did not arrive")
+
+
 def config_watch(trial):
     """Only the followers have reconfigEnabled, so the next leader gives the configuration its first version."""
     *followers, leader = servers = trial.configure()
@@ -254,6 +267,7 @@ SCENARIOS = {
     "observer-masters": partial(observers, settings="observerMasterPort=2191"),
     "new-address": new_address,
     "slow-link": slow_link,
+    "one-way-client": one_way_client,
     "config-watch": config_watch,
     "dead-client": dead_client,
     "dead-client-crash": dead_client_crash,

@@ -454,6 +454,7 @@ impl Ensemble {
             _ => return false,
         };
         self.consensus.on_handshake(link, version);
+        self.lease.on_leader_info(cx.now.monotonic, &self.consensus, link);
         service.space.on_handshake(self.zab(), link, version);
         false
     }

@@ -12,7 +12,7 @@ use std::sync::Arc;
 /// Bits of the handshake's protocol version. ZooKeeper only checks that the version is at least 0x10000.
 pub(crate) const TRANSFER: i32 = 0x1;
 pub(crate) const FAILOVER: i32 = 0x2;
-pub(crate) const LEASES: i32 = 0x40;
+pub(crate) use oxkeeper_zab::LEASES;
 /// The op of a REQUEST packet that carries a [`Message`]. The xid is its type, and the body a list of longs.
 const OP: i32 = 0x4f58_0001;
 /// Keeps a message below 1 KiB, whatever the peer's `jute.maxbuffer`.
@@ -58,6 +58,8 @@ pub(crate) enum Message {
     },
     /// Precedes a claim: the time for which each session stays alive without further activity.
     Remaining(SessionList),
+    /// From a follower that is synchronising, and gets no PINGs: the time since it received LEADERINFO.
+    StillFollowing(Millis),
     // From the leader.
     /// `end` is on the learner's clock, and `sent` on the grantor's.
     Grant {
@@ -109,6 +111,7 @@ impl Message {
             Message::Grant { end, sent } => (14, vec![end.0, sent.0]),
             Message::Remaining(sessions) => (15, flatten(sessions)),
             Message::SessionAlive(session) => (16, vec![session.0]),
+            Message::StillFollowing(after) => (17, vec![after.0]),
         };
         let body = fields.into_iter().flat_map(i64::to_be_bytes).collect();
         let request = Forwarded { session: SessionId::NONE, xid: Xid(kind), op: OP, body };
@@ -136,6 +139,7 @@ impl Message {
             (14, &[end, sent]) => Message::Grant { end: Millis(end), sent: Millis(sent) },
             (15, pairs) => Message::Remaining(pairs.chunks(2).map(session).collect::<Option<_>>()?),
             (16, &[session]) => Message::SessionAlive(SessionId(session)),
+            (17, &[after]) => Message::StillFollowing(Millis(after)),
             _ => return None,
         })
     }

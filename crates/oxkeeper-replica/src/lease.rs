@@ -10,7 +10,7 @@ use crate::failover::FailoverEvent;
 use crate::step::Step;
 use oxkeeper_types::limits::TOUCH_DELAY_MS_MAX;
 use oxkeeper_types::{Epoch, Millis, ServerId};
-use oxkeeper_zab::{LinkId, ZabOptions};
+use oxkeeper_zab::{LinkId, Standing, ZabOptions};
 use std::collections::BTreeSet;
 
 /// The end of a lease that does not limit the server.
@@ -27,8 +27,10 @@ pub(crate) struct Lease {
     end: Option<Millis>,
     /// On a learner: the grantor's clock minus ours at the last grant, which errs towards earlier times there.
     clock_offset: Option<Millis>,
-    /// Limits renewals, because the leader also sends a PING for each `sync`.
+    /// Limits renewals, because the leader also sends a PING for each `sync`. It also times the reports of `joining`.
     next_renewal: Millis,
+    /// On a follower that is synchronising: its link, and when LEADERINFO arrived.
+    joining: Option<(LinkId, Millis)>,
     /// On a new leader: the members that may still hold a lease of an earlier one.
     absent: Option<BTreeSet<ServerId>>,
     /// The leader that last transferred its role, and its epoch.
@@ -45,6 +47,7 @@ impl Lease {
             end: None,
             clock_offset: None,
             next_renewal: Millis(i64::MIN),
+            joining: None,
             absent: None,
             predecessor: None,
             members_settled_at: None,
@@ -72,10 +75,20 @@ impl Lease {
         self.predecessor = report.leader.zip(report.epoch);
     }
 
+    /// The leader may need this follower for its own lease, however long the synchronisation takes.
+    pub fn on_leader_info(&mut self, now: Millis, consensus: &Consensus, link: LinkId) {
+        let zab = consensus.zab();
+        let is_voter = zab.leader_link() == Some(link) && matches!(zab.report().standing, Standing::Following(_));
+        if is_voter && !consensus.is_synced() && consensus.supports(link, LEASES) {
+            (self.joining, self.next_renewal) = (Some((link, now)), now + Millis(self.tick.0 / 2));
+        }
+    }
+
     /// Sees each role change after the clients, and before the I/O layer does.
     pub fn on_role(&mut self, cx: &mut Step, consensus: &Consensus, clients: &mut Clients) {
         let (zab, now) = (consensus.zab(), cx.now.monotonic);
-        (self.end, self.clock_offset, self.absent, self.next_renewal) = (None, None, None, now);
+        (self.end, self.clock_offset, self.absent, self.joining) = Default::default();
+        self.next_renewal = now;
         if !consensus.is_synced() {
             return;
         }
@@ -101,7 +114,11 @@ impl Lease {
 
     /// Runs on each tick, and before a lease is granted.
     pub fn review(&mut self, cx: &mut Step, consensus: &Consensus, clients: &mut Clients) {
-        let zab = consensus.zab();
+        let (zab, now) = (consensus.zab(), cx.now.monotonic);
+        if let Some((link, since)) = self.joining.filter(|_| now >= self.next_renewal) {
+            self.next_renewal = now + Millis((self.tick.0 / 2).max(1));
+            Message::StillFollowing(now - since - Millis((now - since).0 / DRIFT_DIVISOR)).send(link, cx.out);
+        }
         if let Some(end) = zab.led_at().map(|at| at + self.length).or(self.end) {
             self.set_end(cx, clients, end);
         }
@@ -110,7 +127,7 @@ impl Lease {
             absent.retain(|member| !learners.iter().any(|learner| learner.synced && learner.server == *member));
         }
         if self.absent.take_if(|absent| absent.is_empty()).is_some() {
-            clients.leases_mut().end_inherited(cx.now.monotonic);
+            clients.leases_mut().end_inherited(now);
         }
     }
 
@@ -130,7 +147,7 @@ impl Lease {
     }
 
     pub fn next_deadline(&self, clients: &Clients) -> Option<Millis> {
-        self.end.filter(|_| clients.has_lease())
+        self.end.filter(|_| clients.has_lease()).or(self.joining.map(|_| self.next_renewal))
     }
 
     /// On a learner: follows its response to a PING, which has reported the active sessions.

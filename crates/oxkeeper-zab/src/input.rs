@@ -30,6 +30,9 @@ pub enum Event {
     /// The local history is wrong: ends the role and requests a snapshot from the next leader. With `abstain`, the server is
     /// degraded until then, and the caller must have stored that first. See [`crate::Outputs::repair_started`].
     RequestSnapshot { abstain: bool },
+    /// A learner that is synchronising still followed this leader at least `after` LEADERINFO was sent. See
+    /// [`crate::Zab::led_at`].
+    StillFollows { link: LinkId, after: Millis },
 }
 
 impl From<Input> for Event {

@@ -56,6 +56,7 @@ mod testing;
 mod zab;
 
 pub use input::{Event, Input, LinkId};
+pub use leader::LEASES;
 pub use options::{Durable, Features, ZabOptions};
 pub use output::{LinkEnd, Members, Notice, Output, Outputs, RoleChange};
 pub use report::{LearnerReport, Phase, Standing, ZabReport};

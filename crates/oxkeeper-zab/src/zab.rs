@@ -113,6 +113,11 @@ impl Zab {
             Event::SwitchLeader { leader } => self.on_switch_leader(now, leader, ordered),
             Event::AbandonSwitch => self.on_abandon_switch(now, ordered),
             Event::KeepHistory { until } => self.keeps_history_until = Some(until),
+            Event::StillFollows { link, after } => {
+                if let Role::Leading(leader) = &mut self.role {
+                    leader.on_still_follows(&self.core, now, link, after);
+                }
+            }
             Event::Retire => self.on_retire(now, ordered),
             Event::RequestSnapshot { abstain } => out.repair_started |= self.start_repair(now, abstain, ordered),
         }

@@ -31,7 +31,8 @@ impl Ensemble {
                 message @ (Message::Renew { .. }
                 | Message::Grant { .. }
                 | Message::Remaining(_)
-                | Message::SessionAlive(_)),
+                | Message::SessionAlive(_)
+                | Message::StillFollowing(_)),
                 _,
             ) => {
                 return self.on_lease_message(cx, service, link, message);

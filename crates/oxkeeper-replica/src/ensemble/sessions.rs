@@ -8,7 +8,7 @@ use crate::session::Speaker;
 use crate::step::Step;
 use oxkeeper_proto::quorum::{Packet, Revalidate};
 use oxkeeper_types::{Millis, SessionId, Zxid};
-use oxkeeper_zab::LinkId;
+use oxkeeper_zab::{Event, LinkId};
 use std::collections::BTreeSet;
 
 /// How long a handshake waits for a commit before it gets its response ahead of it.
@@ -117,6 +117,9 @@ impl Ensemble {
                 }
                 _ => clients.on_session_alive(session, cx.out),
             },
+            Message::StillFollowing(after) if zab.has_link(link) && !from_leader => {
+                self.drive(cx, service, Event::StillFollows { link, after });
+            }
             // The link may have closed since.
             _ => return !zab.has_link(link) && !zab.has_observer_link(link),
         }

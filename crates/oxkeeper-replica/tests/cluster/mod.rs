@@ -16,13 +16,10 @@ use oxkeeper_tree::{ImageLoader, ImageProgress, Tree, TreeOptions};
 use oxkeeper_types::ensemble::{Ensemble, Member, MemberRules};
 use oxkeeper_types::persist::{Persist, Persisted};
 use oxkeeper_types::{ConnId, Epoch, Id, Millis, ServerId, SessionId, Xid, Zxid};
-use oxkeeper_zab::{Durable, Input as ZabInput, LinkId, ZabOptions};
+use oxkeeper_zab::{Durable, Input as ZabInput, LEASES, LinkId, ZabOptions};
 use std::cell::RefCell;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
-
-/// The capability flag of leases.
-const LEASES: i32 = 0x40;
 
 /// What a client got, in order.
 #[derive(Clone, PartialEq, Eq, Debug)]

@@ -110,6 +110,22 @@ fn without_faults_an_expiry_waits_only_for_the_next_report_of_an_observer_master
 }
 
 #[test]
+fn leader_keeps_its_lease_while_the_follower_that_it_needs_synchronises() {
+    for legacy in [vec![], vec![1]] {
+        let mut c = ensemble(3, 0, 20 * TICK);
+        let conn = c.client(3);
+        c.kill(1);
+        // It cannot install its snapshot.
+        (c.legacy, c.behind) = (legacy, Some(1));
+        c.start(1);
+        wait(&mut c, TICK);
+        c.kill(2);
+        wait(&mut c, 8 * TICK);
+        assert_eq!((c.mode(1), c.mode(3), c.got(3, conn)), (Mode::Looking, Mode::Leader, &[][..]));
+    }
+}
+
+#[test]
 fn silent_follower_delays_only_its_own_sessions() {
     let mut c = ensemble(3, 0, 2 * TICK);
     let (_, session, _) = c.session(2);

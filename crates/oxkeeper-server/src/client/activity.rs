@@ -68,12 +68,16 @@ impl Connection {
         }
     }
 
+    /// When the session is about to expire for lack of activity.
+    pub(super) fn silent_at(&self) -> Option<Millis> {
+        let timeout = i64::from(self.link.figures.timeout_ms.load(Relaxed));
+        (self.has_session() && !self.touched).then(|| self.activity.reported_at + Millis(timeout * 11 / 12))
+    }
+
     /// Whether the client's packets are lost, although ours may arrive. A watch event then keeps it from timing out, so it needs
     /// a reset before its session expires.
     pub(super) fn is_one_way(&self, now: Millis) -> bool {
-        let patience = Millis(i64::from(self.link.figures.timeout_ms.load(Relaxed)) * 2 / 3);
-        let is_silent = self.has_session() && !self.touched && now - self.activity.reported_at > patience;
-        is_silent && self.sender.socket.is_retransmitting()
+        self.silent_at().is_some_and(|at| at <= now) && self.sender.socket.is_retransmitting()
     }
 
     /// Ends a turn that began with `unsent_bytes` of output.

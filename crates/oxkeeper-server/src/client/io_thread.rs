@@ -38,8 +38,9 @@ const LISTENERS_MAX: usize = 2;
 pub const EVENTS_MAX: usize = 1024;
 /// The low bits of a [`ConnId`] are the slot in the thread's table. The high bits are never reused.
 const SLOT_BITS: u32 = 24;
-/// The interval between checks for handshake timeouts.
-const SWEEP_INTERVAL: Millis = Millis(1000);
+/// The longest and the shortest interval between checks for connections that have timed out.
+const SWEEP_INTERVAL_MAX: Millis = Millis(1000);
+const SWEEP_INTERVAL_MIN: Millis = Millis(100);
 /// The pause after an accept fails, usually for lack of file descriptors.
 const ACCEPT_PAUSE_MS: u64 = 100;
 /// The connections that one iteration accepts, and those that it closes after their clients. In a reconnect storm, the rest
@@ -92,7 +93,9 @@ pub struct IoThread {
     stalled: Vec<ConnId>,
     scratch: Buffers,
     last_touch: Millis,
-    last_sweep: Millis,
+    next_sweep: Millis,
+    /// The time until then, as of the last iteration.
+    sweep_wait: Millis,
 }
 
 impl IoThread {
@@ -127,7 +130,8 @@ impl IoThread {
             stalled: Vec::new(),
             scratch,
             last_touch: now,
-            last_sweep: now,
+            next_sweep: now + SWEEP_INTERVAL_MAX,
+            sweep_wait: SWEEP_INTERVAL_MAX,
         })
     }
 
@@ -141,7 +145,7 @@ impl IoThread {
             () if !self.stalled.is_empty() => self.port.options.stall_time.0.clamp(1, 500) as u64,
             () if self.listeners.iter().any(|entry| entry.failed) => ACCEPT_PAUSE_MS,
             () if !self.scratch.touched.is_empty() => TOUCH_DELAY_MS_MAX as u64 / 2,
-            () => 500,
+            () => self.sweep_wait.0.min(500) as u64,
         };
         Duration::from_millis(millis)
     }
@@ -217,9 +221,10 @@ impl IoThread {
         }
         let now = self.port.serving.clock.monotonic();
         self.report_touched(now);
-        if now - self.last_sweep >= SWEEP_INTERVAL {
+        if now >= self.next_sweep {
             self.sweep(now);
         }
+        self.sweep_wait = self.next_sweep - now;
     }
 
     fn submit(&mut self) {
@@ -453,7 +458,8 @@ impl IoThread {
     /// Closes connections that have not sent a connect request, authenticated or read their final output in time, and those
     /// that work in one direction only.
     fn sweep(&mut self, now: Millis) {
-        self.last_sweep = now;
+        let silent = self.connections.iter().filter_map(|(_, c)| c.silent_at().filter(|at| *at > now));
+        self.next_sweep = silent.fold(now + SWEEP_INTERVAL_MAX, Millis::min).max(now + SWEEP_INTERVAL_MIN);
         let timeout = self.port.options.handshake_timeout;
         let late: Vec<usize> = self
             .connections
@@ -470,7 +476,9 @@ impl IoThread {
                 self.connections[slot].log_close("the client did not authenticate in time");
             } else if self.connections[slot].protocol.phase() == Phase::Established {
                 self.connections[slot].drops_backlog = true;
-                self.connections[slot].log_close("the client has sent nothing for two thirds of its session timeout, and does not acknowledge packets");
+                self.connections[slot].log_close(
+                    "the client has sent nothing for almost its session timeout, and does not acknowledge packets",
+                );
             } else if !self.connections[slot].is_closing() {
                 bump(&self.port.metrics.io[self.index].handshakes_expired, 1);
                 self.connections[slot].log_close("no connect request in time (nio.sessionlessCnxnTimeout)");

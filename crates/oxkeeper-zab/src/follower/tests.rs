@@ -444,7 +444,8 @@ fn follower_leaves_leader_that_quorum_suspects() {
     let mut f = Bench::following(1, 3);
     assert_eq!(f.probes(2_500), [2]);
     assert!(notify(&mut f, 2, PeerState::Looking, 2).is_empty(), "server 2 may run ZooKeeper");
-    let (state, leader, zxid, peer_epoch) = (PeerState::Looking, ServerId(i64::MIN), Zxid::NONE, Epoch(i64::MIN));
+    let (state, leader, zxid, peer_epoch) =
+        (PeerState::Looking, ServerId(i64::MIN), oxkeeper_types::Zxid::NONE, Epoch(i64::MIN));
     let notification = Notification { state, leader, zxid, round: 1, peer_epoch, version: 2, config: None };
     assert_eq!(f.step(Input::Notification { from: ServerId(2), notification }), ["close 9: Unheard", "looking"]);
 }

@@ -60,13 +60,13 @@ impl Leader {
         }
         out.push(Output::Role(RoleChange::Leading { epoch }));
         core.deliver(core.history.last_logged(), out);
+        self.update_led_at(core, now);
         let synced = |link: &LinkId| matches!(self.learners[link].state, State::Synced);
         let links: Vec<LinkId> = self.learners.keys().copied().filter(synced).collect();
         for link in links {
             self.send_up_to_date(link, now, out);
         }
-        self.update_led_at(core, now);
-        if self.led_at + core.half_tick() < now {
+        if self.led_at + core.options.tick < now {
             // The synchronisation took long, so the lease needs newer evidence at once.
             self.next_check = now;
         }

@@ -14,9 +14,13 @@ pub(super) struct Learner {
     pub truncates_across_epochs: bool,
     /// The time of the last packet or change of state.
     pub heard: Millis,
-    /// From the ACK of NEWLEADER on: the learner still followed this leader at this time. It is when the packet that it
-    /// responded to was sent, because a response can be delayed for any time.
-    pub followed_at: Millis,
+    /// See [`crate::LEASES`].
+    pub has_leases: bool,
+    /// When LEADERINFO was sent.
+    pub offered_at: Millis,
+    /// The learner still followed this leader at this time. It counts from a packet of ours, because the learner's can be
+    /// delayed for any time.
+    pub followed_at: Option<Millis>,
     /// The highest ACK, which covers all earlier proposals. ZooKeeper 3.8 acknowledges outstanding proposals before
     /// NEWLEADER and does not repeat that. Such ACKs count from UPTODATE on ([`Learner::acked_as_voter`]).
     pub acked: Zxid,
@@ -74,7 +78,9 @@ impl Learner {
             observer,
             truncates_across_epochs: false,
             heard: now,
-            followed_at: now,
+            has_leases: false,
+            offered_at: now,
+            followed_at: None,
             acked: Zxid::ZERO,
             state: State::Introduced,
         }
@@ -97,6 +103,13 @@ impl Learner {
     /// Its highest ACK, if that counts towards commits.
     pub fn acked_as_voter(&self) -> Option<Zxid> {
         (!self.observer && self.is_synced()).then_some(self.acked)
+    }
+
+    /// The latest time at which it is known to have followed. A voter without leases sends nothing while it synchronises, so it
+    /// counts until it times out, as in ZooKeeper.
+    pub fn evidence(&self, now: Millis) -> Option<Millis> {
+        let at = self.followed_at.filter(|_| !self.observer)?;
+        Some(if self.has_leases || self.is_synced() { at } else { now })
     }
 
     pub fn enter(&mut self, state: State, now: Millis) {

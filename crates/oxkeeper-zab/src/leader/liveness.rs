@@ -58,10 +58,19 @@ impl Leader {
         self.is_established().then_some(self.led_at)
     }
 
+    pub fn on_still_follows(&mut self, core: &Core, now: Millis, link: LinkId, after: Millis) {
+        let Some(learner) = self.learners.get_mut(&link).filter(|learner| learner.followed_at.is_some()) else {
+            return;
+        };
+        let at = learner.offered_at + after.clamp(Millis(0), now - learner.offered_at);
+        learner.followed_at = learner.followed_at.max(Some(at));
+        self.update_led_at(core, now);
+    }
+
     /// Finds the latest time at which a quorum still followed this server.
     pub(super) fn update_led_at(&mut self, core: &Core, now: Millis) {
-        let followers = self.learners.values().filter(|learner| learner.acked_as_voter().is_some());
-        let times: Vec<_> = followers.map(|l| (l.id, l.followed_at)).chain([(core.me(), now)]).collect();
+        let followers = self.learners.values().filter_map(|learner| Some((learner.id, learner.evidence(now)?)));
+        let times: Vec<_> = followers.chain([(core.me(), now)]).collect();
         let has_quorum = |since: &Millis| {
             core.quorums().contains_where(|voter| times.iter().any(|(id, at)| *id == voter && at >= since))
         };

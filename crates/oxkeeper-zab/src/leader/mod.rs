@@ -29,6 +29,10 @@ use discovery::Discovery;
 use learner::{Learner, State};
 use sync::Establishing;
 
+/// A bit of the handshake's protocol version: the peer knows leases. As a follower, it reports that it still follows while it
+/// synchronises ([`crate::Event::StillFollows`]).
+pub const LEASES: i32 = 0x40;
+
 #[derive(Clone, Debug)]
 pub(crate) struct Leader {
     phase: Phase,
@@ -229,7 +233,8 @@ impl Leader {
             self.close(earlier, LinkEnd::Replaced, out);
         }
         let truncates_across_epochs = info.protocol_version & crate::TRUNCATES_ACROSS_EPOCHS != 0;
-        self.learners.insert(link, Learner { truncates_across_epochs, ..Learner::new(id, observer, now) });
+        let has_leases = info.protocol_version & LEASES != 0;
+        self.learners.insert(link, Learner { truncates_across_epochs, has_leases, ..Learner::new(id, observer, now) });
         if let Phase::Discovery(discovery) = &mut self.phase {
             discovery.on_introduced(id, !counts || !is_member, if epoch_counts { accepted } else { Epoch(0) });
             discovery.agree(core, now, out);
@@ -269,6 +274,7 @@ impl Leader {
         for (link, learner) in self.learners.iter_mut().filter(|(_, l)| matches!(l.state, State::Introduced)) {
             send(*link, Packet::LeaderInfo { epoch, protocol_version: LEARNER_PROTOCOL }, out);
             learner.enter(State::EpochSent, now);
+            learner.offered_at = now;
         }
     }
 
@@ -291,7 +297,7 @@ impl Leader {
             (State::Synced, Packet::Ack { zxid }) if zxid.counter() != 0 => self.on_ack(core, link, *zxid, out),
             (State::Broadcast(progress), Packet::Ping { .. }) => {
                 if let Some(sent) = progress.on_ping()? {
-                    learner.followed_at = sent;
+                    learner.followed_at = Some(sent);
                     self.update_led_at(core, now);
                 }
                 self.check_confirmation(core, out);
@@ -317,6 +323,7 @@ impl Leader {
         }
         let learner = self.learners.get_mut(&link).expect("a learner");
         learner.enter(State::EpochAcked { last: ack.last_zxid }, now);
+        learner.followed_at = learner.followed_at.or(Some(learner.offered_at));
         let (id, observer) = (learner.id, learner.observer);
         if let Phase::Discovery(discovery) = &mut self.phase
             && let Some(current) =
@@ -363,8 +370,8 @@ impl Leader {
                 self.advance(core, now, out);
             }
             Phase::Broadcast(_) => {
-                self.send_up_to_date(link, now, out);
                 self.update_led_at(core, now);
+                self.send_up_to_date(link, now, out);
                 // Its ACKs count from now on, including those that arrived early.
                 match self.commit_acked(core, out) {
                     Verdict::Stay => {}

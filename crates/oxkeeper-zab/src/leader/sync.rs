@@ -95,7 +95,6 @@ impl Leader {
             && matches!(learner.state, State::Syncing(Sending::Snapshot))
         {
             learner.enter(State::Syncing(Sending::SnapshotSent), now);
-            learner.followed_at = now;
         }
     }
 
@@ -156,7 +155,6 @@ impl Leader {
         let config = Some(ensemble.unwrap_or(core.election.ensemble()).to_string());
         send(link, Packet::NewLeader { epoch, config }, out);
         learner.enter(State::Syncing(sending), now);
-        learner.followed_at = now;
     }
 
     /// Whether a sync slot is free (ZooKeeper's `LearnerSyncThrottler`). Voters occupy slots but never wait. An observer
