@@ -3,7 +3,7 @@
 use crate::check::Checks;
 use crate::foreign::plan::Others;
 use crate::host::{DurableNow, Running};
-use crate::machine::{self, Observation};
+use crate::machine::{self, Observation, Pace};
 use crate::points;
 use crate::trace::Actor;
 use crate::world::World;
@@ -17,11 +17,15 @@ use oxkeeper_types::persist::{Persist, Persisted};
 use oxkeeper_types::{Epoch, OpCode, Zxid};
 use oxkeeper_zab::RoleChange;
 use oxkeeper_zab::quorum::Quorums;
+use std::sync::atomic::Ordering::Relaxed;
 
 impl World {
     pub(crate) fn check_observation(&mut self, h: usize, seen: Observation) {
         if self.operator.is_some() {
             return self.watch_for_operator(h, seen);
+        }
+        if matches!(seen, Observation::EndOfStep) && self.check.has_ticked(h) && self.is_impaired() {
+            self.check.on_trouble();
         }
         let World { hosts, check, trace, now, died, foreign_peers, options, .. } = self;
         let actor = Actor::Server(h);
@@ -177,6 +181,14 @@ impl World {
         if looks {
             self.send_forged_votes(h);
         }
+    }
+
+    /// Whether a fault delays a link or a server.
+    fn is_impaired(&self) -> bool {
+        let is_slow = |pace: &Pace| {
+            pace.hangs.load(Relaxed) || pace.slowness.load(Relaxed) > 1 || pace.slow_kind.load(Relaxed) > 0
+        };
+        self.net.is_impaired(self.now) || self.hosts.iter().any(|host| host.paused || is_slow(&host.pace))
     }
 
     /// The last zxid that a server has applied.

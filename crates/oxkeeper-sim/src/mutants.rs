@@ -89,6 +89,15 @@ mutants! {
     AcksBackwards = "acks-backwards", "of several transactions that are logged at once the last one is acknowledged first", "", 28;
     LiarKept = "liar-kept", "a link over which the protocol was broken stays open", "", 2;
     MessagesOvertake = "messages-overtake", "every hundredth packet of a link overtakes the one before it", "", 6;
+    LeaderOutlastsLease = "leader-outlasts-lease", "one voter leads without a quorum for longer than its successors wait", "", 1;
+    LearnerWithoutLease = "learner-without-lease", "learners serve without a lease", "", 1;
+    ReadOvertakesWrite = "read-overtakes-write", "a resumed session is served before its earlier writes are applied", "", 1;
+    LateProbeDropped = "late-probe-dropped", "a learner ignores the notifications of a later epoch until its role ends", "", 1;
+    SlowReaderUnheard = "slow-reader-unheard", "pings do not count while the server cannot send to a client", "", 1;
+    ClaimRenews = "claim-renews", "a claim after a hold counts as session activity", "", 1;
+    DeadElectionLinkKept = "dead-election-link-kept", "an election connection that has died silently is never replaced", "", 1;
+    ObserverDialHangs = "observer-dial-hangs", "an observer's first dial after losing its master waits for initLimit", "", 1;
+    RefusalIgnored = "refusal-ignored", "a server holds its clients although its live leader refuses it", "", 1;
 }
 
 impl Mutant {

@@ -1,7 +1,7 @@
 //! Connections between nodes, each with two FIFO pipes: TCP's guarantee, and all that Zab requires.
 //!
-//! Messages are delayed. While a direction is cut they wait, as if retransmitted, and a reset loses those in flight. On a live connection
-//! no message is lost, duplicated or reordered.
+//! Messages are delayed. While a direction is cut they wait, and a reset loses those in flight. On a live connection no message is lost,
+//! duplicated or reordered. With backoff, they wait for the next retransmission, and lost ACKs stall the other direction too.
 
 use crate::random::Random;
 use std::collections::{BTreeMap, VecDeque};
@@ -15,6 +15,12 @@ pub type Side = usize;
 
 /// The share of messages that arrive in two pieces.
 const PIECES_PERCENT: u64 = 3;
+/// Linux's bounds on the retransmission timeout.
+const RTO_US_MIN: u64 = 200_000;
+const RTO_US_MAX: u64 = 120_000_000;
+/// A limited bandwidth delivers this many pieces per second, of at least one segment.
+const PIECES_PER_SECOND: u64 = 20;
+const SEGMENT_BYTES: u64 = 1460;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Kind {
@@ -36,6 +42,58 @@ pub struct Pipe {
     last_arrival: u64,
     /// An event for the head is in the world's queue.
     scheduled: bool,
+    /// Set while sent data is unacknowledged.
+    retry: Option<Retry>,
+    /// Nothing arrives any more.
+    is_dead: bool,
+    /// Bytes per second of this pipe alone; 0 is unlimited.
+    bandwidth: u64,
+    /// When the bandwidth allows the next piece.
+    free_at: u64,
+}
+
+/// The next retransmission.
+#[derive(Clone, Copy, Debug)]
+struct Retry {
+    at: u64,
+    interval: u64,
+    /// Until the first retransmission, new data flows if only ACKs are lost.
+    is_window_open: bool,
+}
+
+impl Pipe {
+    /// The time of the retransmission that the head must wait for, if any.
+    fn stalled_until(&mut self, now: u64, loses_data: bool, loses_acks: bool) -> Option<u64> {
+        let is_lossy = loses_data || loses_acks;
+        if is_lossy {
+            self.retry.get_or_insert(Retry { at: now + RTO_US_MIN, interval: RTO_US_MIN, is_window_open: true });
+        }
+        self.retry.take_if(|retry| !is_lossy && (retry.at <= now || retry.is_window_open));
+        let retry = self.retry.as_mut()?;
+        retry.is_window_open &= !loses_data && now < retry.at;
+        while retry.at <= now {
+            retry.interval = (2 * retry.interval).min(RTO_US_MAX);
+            retry.at += retry.interval;
+        }
+        (!retry.is_window_open).then_some(retry.at)
+    }
+
+    /// Takes the head, or the part of it that the bandwidth allows.
+    fn pop(&mut self, now: u64, bandwidth: u64) -> Option<Message> {
+        let (arrival, mut message) = self.queue.pop_front()?;
+        if let (Message::Bytes(bytes), 1..) = (&mut message, bandwidth) {
+            let piece = (bandwidth / PIECES_PER_SECOND).max(SEGMENT_BYTES) as usize;
+            if bytes.len() > piece {
+                self.queue.push_front((arrival, Message::Bytes(bytes.split_off(piece))));
+            }
+            self.free_at = now + bytes.len() as u64 * 1_000_000 / bandwidth;
+        }
+        Some(message)
+    }
+
+    fn clear(&mut self) {
+        *self = Pipe { is_dead: self.is_dead, ..Pipe::default() };
+    }
 }
 
 #[derive(Debug)]
@@ -55,6 +113,14 @@ pub struct Network {
     cut: Vec<bool>,
     /// Extra microseconds of a direction.
     slow: Vec<u64>,
+    /// Bytes per second of each connection in a direction; 0 is unlimited.
+    bandwidth: Vec<u64>,
+    /// Connection attempts in this direction are refused.
+    refused: Vec<bool>,
+    /// Lost data is retransmitted with exponential backoff.
+    pub(crate) has_backoff: bool,
+    /// The latest retransmission that data has had to wait for.
+    stalled_until: u64,
     delay_us: u64,
     conns: BTreeMap<ConnKey, Conn>,
     next: u64,
@@ -69,6 +135,10 @@ impl Network {
             nodes,
             cut: vec![false; nodes * nodes],
             slow: vec![0; nodes * nodes],
+            bandwidth: vec![0; nodes * nodes],
+            refused: vec![false; nodes * nodes],
+            has_backoff: false,
+            stalled_until: 0,
             delay_us,
             conns: BTreeMap::new(),
             next: 1,
@@ -89,10 +159,47 @@ impl Network {
     pub fn set_slow(&mut self, from: Node, to: Node, extra_us: u64) {
         self.slow[from * self.nodes + to] = extra_us;
     }
-    /// Removes all cuts and extra delays.
+    pub(crate) fn set_bandwidth(&mut self, from: Node, to: Node, bytes_per_second: u64) {
+        self.bandwidth[from * self.nodes + to] = bytes_per_second;
+    }
+    /// Limits what one end of one connection sends.
+    pub(crate) fn throttle(&mut self, key: ConnKey, side: Side, bytes_per_second: u64) {
+        self.conns.get_mut(&key).into_iter().for_each(|conn| conn.pipes[side].bandwidth = bytes_per_second);
+    }
+    pub(crate) fn refuse(&mut self, from: Node, to: Node) {
+        self.refused[from * self.nodes + to] = true;
+    }
+    pub(crate) fn is_refused(&self, from: Node, to: Node) -> bool {
+        self.refused[from * self.nodes + to]
+    }
+    /// Whether a fault, or the backoff after one, delays anything.
+    pub(crate) fn is_impaired(&self, now: u64) -> bool {
+        let is_slow = self.slow.iter().chain(&self.bandwidth).any(|value| *value > 0);
+        is_slow || self.cut.contains(&true) || self.refused.contains(&true) || now < self.stalled_until
+    }
+    /// The election connections that have died silently.
+    pub(crate) fn dead_election_links(&self) -> impl Iterator<Item = &Conn> {
+        self.conns.values().filter(|conn| conn.kind == Kind::Election && conn.pipes.iter().any(|pipe| pipe.is_dead))
+    }
+    /// Whether a server still has such a connection open.
+    pub(crate) fn has_dead_election_link(&self) -> bool {
+        self.dead_election_links().any(|conn| conn.closed != [true; 2])
+    }
+
+    /// Heals the network, and retransmits at once.
+    pub(crate) fn restore(&mut self, now: u64) {
+        for pipe in self.conns.values_mut().flat_map(|conn| &mut conn.pipes) {
+            pipe.scheduled &= pipe.retry.take().is_none();
+        }
+        self.stalled_until = 0;
+        self.heal(now);
+    }
+    /// Removes all cuts, refusals, bandwidth limits and extra delays.
     pub fn heal(&mut self, now: u64) {
         self.cut.fill(false);
         self.slow.fill(0);
+        self.bandwidth.fill(0);
+        self.refused.fill(false);
         self.wake_stalled(now);
     }
     /// Resumes the pipes whose cut has ended.
@@ -142,8 +249,11 @@ impl Network {
         let conn = &self.conns[&key];
         let (from, to) = (conn.ends[side], conn.ends[1 - side]);
         let delay = self.delay(from, to);
-        let cut = self.is_cut(from, to);
+        let cut = self.is_cut(from, to) && !self.has_backoff;
         let pipe = &mut self.conns.get_mut(&key).expect("looked up above").pipes[side];
+        if pipe.is_dead {
+            return;
+        }
         let arrival = (now + delay).max(pipe.last_arrival);
         pipe.last_arrival = arrival;
         pipe.queue.push_back((arrival, message));
@@ -185,9 +295,20 @@ impl Network {
         }
         for side in 0..2 {
             let conn = self.conns.get_mut(&key).expect("looked up above");
-            conn.pipes[side].queue.clear();
-            conn.pipes[side].last_arrival = 0;
+            conn.pipes[side].clear();
             self.push(now, key, side, Message::Closed);
+        }
+    }
+    /// Notifies `side` only. The other end hears nothing any more.
+    pub(crate) fn reset_one_end(&mut self, now: u64, key: ConnKey, side: Side) {
+        let Some(conn) = self.conns.get_mut(&key) else { return };
+        conn.pipes[side].is_dead = true;
+        self.reset(now, key);
+    }
+    /// Neither end hears anything any more, not even a close.
+    pub(crate) fn black_hole(&mut self, key: ConnKey) {
+        for pipe in self.conns.get_mut(&key).into_iter().flat_map(|conn| &mut conn.pipes) {
+            *pipe = Pipe { is_dead: true, ..Pipe::default() };
         }
     }
 
@@ -197,16 +318,23 @@ impl Network {
         let (from, to) = (conn.ends[side], conn.ends[1 - side]);
         let pipe = &mut conn.pipes[side];
         pipe.scheduled = false;
-        if self.cut[from * self.nodes + to] {
+        let (direction, reverse) = (from * self.nodes + to, to * self.nodes + from);
+        if self.cut[direction] && !self.has_backoff {
             return None;
         }
-        let (arrival, _) = pipe.queue.front()?;
-        if *arrival > now {
+        let mut due = pipe.queue.front()?.0.max(pipe.free_at);
+        if due <= now
+            && self.has_backoff
+            && let Some(until) = pipe.stalled_until(now, self.cut[direction], self.cut[reverse])
+        {
+            (due, self.stalled_until) = (until, until.max(self.stalled_until));
+        }
+        if due > now {
             pipe.scheduled = true;
-            self.due.push((*arrival, key, side));
+            self.due.push((due, key, side));
             return None;
         }
-        let (_, message) = pipe.queue.pop_front().expect("looked at above");
+        let message = pipe.pop(now, pipe.bandwidth.max(self.bandwidth[direction]))?;
         if let Some((next, _)) = pipe.queue.front() {
             pipe.scheduled = true;
             self.due.push(((*next).max(now), key, side));
@@ -223,5 +351,54 @@ impl Network {
         if self.conns.get(&key).is_some_and(|c| c.closed == [true; 2] && c.pipes.iter().all(|p| p.queue.is_empty())) {
             self.conns.remove(&key);
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn connected() -> (Network, ConnKey) {
+        let mut net = Network::new(2, 0, Random::new(1, "test"));
+        net.has_backoff = true;
+        let key = net.open(Kind::Quorum, [0, 1], [1, 2]);
+        (net, key)
+    }
+
+    /// The times before `until` at which something arrives.
+    fn arrivals(net: &mut Network, until: u64) -> Vec<u64> {
+        let mut times = Vec::new();
+        while let Some((at, key, side)) = net.due.pop_if(|(at, ..)| *at < until) {
+            times.extend(net.arrive(at, key, side).map(|_| at));
+        }
+        times
+    }
+
+    #[test]
+    fn lost_data_waits_for_the_next_retransmission() {
+        let (mut net, key) = connected();
+        net.set_cut(0, 1, true);
+        net.send(0, key, 0, Message::Bytes(vec![1]));
+        assert!(arrivals(&mut net, 1_500_000).is_empty());
+        net.heal(1_500_000);
+        assert_eq!(arrivals(&mut net, u64::MAX), [3_000_000]);
+    }
+
+    #[test]
+    fn lost_acks_stall_the_other_direction() {
+        let (mut net, key) = connected();
+        net.set_cut(1, 0, true);
+        for (at, count) in [(0, 1), (100_000, 1), (300_000, 0)] {
+            net.send(at, key, 0, Message::Bytes(vec![1]));
+            assert_eq!(arrivals(&mut net, 10_000_000).len(), count, "sent at {at}");
+        }
+    }
+
+    #[test]
+    fn limited_bandwidth_delivers_in_pieces() {
+        let (mut net, key) = connected();
+        net.set_bandwidth(0, 1, SEGMENT_BYTES);
+        net.push(0, key, 0, Message::Bytes(vec![0; 3 * SEGMENT_BYTES as usize]));
+        assert_eq!(arrivals(&mut net, u64::MAX), [0, 1_000_000, 2_000_000]);
     }
 }

@@ -121,8 +121,16 @@ impl World {
         for _ in 0..EPOCHS_IN_QUIET_MAX {
             let (leaders, expired) = (self.check.counts.leaders, self.check.counts.expired);
             since = self.now;
-            if !self.run_until(self.now + (expiry * 12 / 10 + 3_000) * 1000) {
+            let us = (expiry * 12 / 10 + 3_000) * 1000;
+            if !self.run_until(since + us) {
                 return;
+            }
+            // After a fault, a timeout may start only when a lease has ended.
+            let limit = self.check.troubled_at.min(since) + self.check.lease_wait().0 as u64 * 1100 + us;
+            while self.now < limit && self.check.dead_session(&self.live_sessions(), since).is_some() {
+                if !self.run_until(self.now + POLL_MS * 1000) {
+                    return;
+                }
             }
             // There may be no leader while the disks work through the expiries of many sessions.
             if self.check.counts.leaders == leaders && self.has_leader() {
@@ -140,11 +148,14 @@ impl World {
                 self.check.check_session_closed(c, session);
             }
         }
-        let living: Vec<SessionId> = self.clients.iter().map(|client| client.session.id()).collect();
-        self.check.check_live_sessions(&living, since);
-        if !(self.wait_until_caught_up() && self.check_calm_failover() && self.wait_until_caught_up()) {
+        self.check.check_live_sessions(&self.live_sessions(), since);
+        if !(self.wait_until_caught_up() && self.run_drills() && self.wait_until_caught_up()) {
             return;
         }
+        self.check_final_state();
+    }
+
+    fn check_final_state(&mut self) {
         let last = self.check.model.last;
         for h in 0..self.hosts.len() {
             if self.hosts[h].absent {
@@ -167,6 +178,10 @@ impl World {
             self.check.check_not_paused(h);
             self.compare_tree(h);
         }
+    }
+
+    fn live_sessions(&self) -> Vec<SessionId> {
+        self.clients.iter().map(|client| client.session.id()).collect()
     }
 
     fn has_leader(&self) -> bool {

@@ -2,8 +2,8 @@
 
 use crate::host::Running;
 use crate::machine::{self, Order, SERVER_PORTS, Watched};
-use crate::network::ConnKey;
-use crate::network::{Kind, Message, Node, Side};
+use crate::mutants::Mutant;
+use crate::network::{Conn, ConnKey, Kind, Message, Node, Side};
 use crate::settings;
 use crate::trace::Actor;
 use crate::wires::Wire;
@@ -21,6 +21,9 @@ use std::sync::atomic::Ordering::Relaxed;
 const RESTART_US: u64 = 1_500_000;
 /// The connect timeout for an unreachable machine.
 const DIAL_TIMEOUT_US: u64 = 2_000_000;
+/// With backoff: the first wait for a SYN's response, which doubles, and Linux's `tcp_syn_retries`.
+const SYN_US: u64 = 1_000_000;
+const SYN_RETRIES: u32 = 6;
 
 /// The address of a server's machine, and of a client's.
 pub(crate) fn address(machine: usize, port: u16) -> SocketAddr {
@@ -92,6 +95,7 @@ impl World {
 
     /// Ends the process immediately.
     pub(crate) fn crash(&mut self, h: usize, crash: Crash) {
+        self.check.on_trouble();
         if self.crash_foreign(h, crash) || self.hosts[h].running.is_none() {
             return;
         }
@@ -251,23 +255,36 @@ impl World {
         let target = usize::from(ip.octets()[3]) - 1;
         let us = if self.reachable(machine, target) {
             self.net.delay(machine, target) + self.net.delay(target, machine)
+        } else if self.net.has_backoff {
+            SYN_US
         } else {
             DIAL_TIMEOUT_US
         };
-        self.after(us, Event::Dialled { machine, socket, target, port: to.port() });
+        self.after(us, Event::Dialled { machine, socket, target, port: to.port(), lost: 0 });
     }
 
-    pub(crate) fn on_dialled(&mut self, machine: usize, socket: u64, target: usize, port: u16) {
+    pub(crate) fn on_dialled(&mut self, machine: usize, socket: u64, target: usize, port: u16, lost: u32) {
         if !machine::with(|kernel| kernel.is_open(socket)) || self.dialled_foreign(machine, socket, target, port) {
             return;
         }
         let is_there = self.reachable(machine, target) && self.hosts[target].silent.is_empty();
+        if !is_there && self.net.has_backoff && lost < SYN_RETRIES {
+            let lost = lost + 1;
+            return self.after(SYN_US << lost, Event::Dialled { machine, socket, target, port, lost });
+        }
+        let accepts = is_there && !self.net.is_refused(machine, target);
         let other =
-            is_there.then(|| machine::with(|kernel| kernel.arrive(target, port, address(machine, 40_000)))).flatten();
+            accepts.then(|| machine::with(|kernel| kernel.arrive(target, port, address(machine, 40_000)))).flatten();
         let result = match other {
             Some(other) => {
                 let kind = if port == SERVER_PORTS[2] { Kind::Election } else { Kind::Quorum };
                 let key = self.net.open(kind, [machine, target], [socket, other]);
+                if self.options.planted == Some(Mutant::DeadElectionLinkKept) && kind == Kind::Election {
+                    let is_same_pair = |conn: &Conn| conn.ends.contains(&machine) && conn.ends.contains(&target);
+                    if self.healed && self.net.dead_election_links().any(is_same_pair) {
+                        self.net.black_hole(key);
+                    }
+                }
                 if kind == Kind::Quorum {
                     self.wires.insert(socket, Wire::of_leader(target));
                 }

@@ -11,6 +11,9 @@ use oxkeeper_types::Zxid;
 use oxkeeper_types::ensemble::{Ensemble, MemberRules};
 use std::fmt;
 
+/// Session timeouts, from ZooKeeper's default minimum to its default maximum.
+const SESSION_TICKS: [u64; 12] = [2, 2, 3, 4, 5, 6, 8, 8, 10, 12, 16, 20];
+
 /// Everything that determines a run, apart from the seed's random streams.
 #[derive(Clone, PartialEq, Debug)]
 pub struct RunOptions {
@@ -117,7 +120,7 @@ impl RunOptions {
         };
         let quiet = r.chance(5);
         let pipeline = *r.pick(&[1, 1, 3, 8]);
-        let options = RunOptions {
+        let mut options = RunOptions {
             seed,
             voters,
             observers: if voters > 1 { *r.pick(&[0, 0, 0, 1, 1, 2]) } else { 0 },
@@ -135,7 +138,7 @@ impl RunOptions {
             disk_sync_us: *r.pick(&[100, 300, 1000, 8000]),
             think_us: *r.pick(&[15_000, 40_000, 40_000, 150_000]) * pipeline as u64,
             pipeline,
-            session_timeout_ms: *r.pick(&[2_000, 4_000, 4_000, 10_000]),
+            session_timeout_ms: *r.pick(&SESSION_TICKS),
             snap_count: *r.pick(&[20, 100, 100, 1000, 100_000]),
             commit_log_count: *r.pick(&[1, 5, 20, 100, 500]),
             always_listens: r.chance(50),
@@ -157,6 +160,11 @@ impl RunOptions {
             others: Others::NONE,
             planted: None,
         };
+        if Random::new(seed, "long syncLimit").chance(15) {
+            options.sync_limit = 10;
+        }
+        // Drawn in ticks.
+        options.session_timeout_ms *= options.tick_ms;
         let r = &mut Random::new(seed, "begins");
         let begins_at = if options.servers() == 1 && r.chance(60) {
             Zxid(0xffff_ffff - r.between(0, 300) as i64)
@@ -183,23 +191,18 @@ impl RunOptions {
         // Clients need an Oxkeeper server, and those might all stay down.
         if Others::of(self).members { LeftDead::Nobody } else { self.left_dead }
     }
-    /// Resolves dependent options: steady locks need long sessions, and a leader must serve clients if it may be the only Oxkeeper server.
+    /// Resolves dependent options: a leader must serve clients if it may be the only Oxkeeper server.
     /// Call this after setting `others`; it is idempotent.
     pub fn settled(mut self) -> RunOptions {
         let is_mixed = Others::of(&self).members;
         self.knobs.leader_serves |= is_mixed;
         // The model of ZooKeeper has no observer master, and the built-in mutants target the leader's links.
-        self.observer_masters &= self.observers > 0 && !is_mixed && self.planted.is_none();
+        let allows_masters = self.planted.is_none_or(|bug| bug == Mutant::ObserverDialHangs);
+        self.observer_masters &= self.observers > 0 && !is_mixed && allows_masters;
         // A ZooKeeper leader takes such a learner's first ACK for that of NEWLEADER. It examines a proposal only when an ACK for it
         // arrives, so it might never commit the later ones.
         self.old_learners &= !is_mixed;
-        if self.locks != Locks::Steady {
-            return self;
-        }
-        let r = &mut Random::new(self.seed, "steady locks");
-        let steady = RunOptions { tick_ms: *r.pick(&[200, 200, 500]), sync_limit: 3, ..self };
-        let session_timeout_ms = crate::workload::certain_session_ms(&steady);
-        RunOptions { session_timeout_ms, ..steady }
+        self
     }
 
     /// The last counter of an epoch, if epochs are shortened.

@@ -12,7 +12,7 @@ use oxkeeper_proto::jute::Reader;
 use oxkeeper_proto::quorum::{Packet, PacketRead, SNAP_SIGNATURE, read};
 use oxkeeper_replica::output::Mode;
 use oxkeeper_replica::pipeline::route::{Route, route};
-use oxkeeper_types::{OpCode, Zxid};
+use oxkeeper_types::{OpCode, SessionId, Zxid};
 use std::collections::{BTreeMap, VecDeque};
 
 /// By the receiving server's socket.
@@ -128,6 +128,14 @@ impl World {
         }
     }
 
+    /// The session that a client connection's handshake has established.
+    pub(crate) fn session_of(&self, key: ConnKey) -> Option<SessionId> {
+        match self.wires.get(&self.net.conn(key)?.names[1])? {
+            Wire::Client(wire) => wire.connection.session,
+            Wire::Leader { .. } => None,
+        }
+    }
+
     /// The peer's FIN has arrived at this socket.
     pub(crate) fn note_closed(&mut self, socket: u64) {
         if let Some(Wire::Client(wire)) = self.wires.remove(&socket) {
@@ -138,7 +146,7 @@ impl World {
     /// Bytes leave a server.
     pub(crate) fn note_sent(&mut self, key: ConnKey, side: Side, new: &[u8]) {
         let Some(conn) = self.net.conn(key).filter(|conn| conn.kind == Kind::Client && side == 1) else { return };
-        let (h, socket) = (conn.ends[1], conn.names[1]);
+        let ([node, h], [generation, socket]) = (conn.ends, conn.names);
         let (Some(Wire::Client(wire)), None) = (self.wires.get_mut(&socket), &self.operator) else { return };
         wire.outbound.extend_from_slice(new);
         let ClientWire { outbound, greeted: [_, greeted], reads, connection, .. } = &mut **wire;
@@ -157,5 +165,9 @@ impl World {
                 check.on_response_sent(connection, header);
             }
         });
+        let client = &mut self.clients[node - self.hosts.len()];
+        if client.generation == generation {
+            client.contact.on_sent(new.len(), connection.answered);
+        }
     }
 }

@@ -34,6 +34,8 @@ pub enum Event {
         socket: u64,
         target: usize,
         port: u16,
+        /// The number of SYNs that were lost.
+        lost: u32,
     },
     Start(usize),
     Resume(usize),
@@ -145,7 +147,8 @@ impl World {
     pub fn new(options: RunOptions, readable: bool) -> World {
         let seed = options.seed;
         let (servers, clients) = (options.machines(), options.clients);
-        let net = Network::new(servers + clients, options.network_delay_us, Random::new(seed, "network"));
+        let mut net = Network::new(servers + clients, options.network_delay_us, Random::new(seed, "network"));
+        net.has_backoff = fault::has_backoff(&options);
         machine::install(readable);
         machine::reset(&options);
         let hosts: Vec<Host> = (0..servers).map(|n| Host::new(n, &options)).collect();
@@ -233,10 +236,12 @@ impl World {
                 Due::Failover(step) => self.take_failover_step(step),
             }
             self.process_orders();
+            self.check_expiries();
             self.run_detector();
             self.schedule_pipes();
         }
         self.now = self.now.max(until);
+        self.check.now = self.now;
         self.check.violation.is_none()
     }
 
@@ -268,7 +273,9 @@ impl World {
                 }
             }
             Event::Thread(thread, number) => self.on_thread(thread, number),
-            Event::Dialled { machine, socket, target, port } => self.on_dialled(machine, socket, target, port),
+            Event::Dialled { machine, socket, target, port, lost } => {
+                self.on_dialled(machine, socket, target, port, lost)
+            }
             Event::Start(h) => self.start(h),
             Event::Resume(h) => self.resume(h),
             Event::Client(c, generation, event) => {

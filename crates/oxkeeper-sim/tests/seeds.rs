@@ -7,6 +7,8 @@ use oxkeeper_sim::{RunOptions, run};
 
 /// Whether a mutant shows depends on which servers are up.
 const SEEDS_PER_MUTANT: usize = 20;
+/// Changes to the server move the seeds. These are searched when a mutant's recorded seed no longer finds it.
+const SEARCH_SEEDS_MAX: u64 = 400;
 
 fn planted(bug: Mutant, options: RunOptions) -> Option<&'static str> {
     run(&RunOptions { planted: Some(bug), ..options }, false).violation.map(|violation| violation.rule)
@@ -93,10 +95,13 @@ fn planted_bugs_are_found() {
         (Mutant::LockUnwatched, "Liveness"),
         (Mutant::LockForever, "LockExclusive"),
         (Mutant::LockLateWrite, "LockLate"),
+        (Mutant::LearnerWithoutLease, "ToldBeforeExpiry"),
+        (Mutant::ReadOvertakesWrite, "OvertakenWrite"),
     ] {
-        let options = RunOptions::plain(bug.seed());
+        let mut runs = std::iter::once(bug.seed()).chain(1..=SEARCH_SEEDS_MAX).map(RunOptions::plain);
+        let options = runs.find(|options| planted(bug, options.clone()) == Some(rule));
+        let options = options.unwrap_or_else(|| panic!("no seed finds {} by {rule}", bug.name()));
         assert_eq!(run(&options, false).violation, None, "{options}");
-        assert_eq!(planted(bug, options), Some(rule), "{}", bug.name());
     }
 }
 

@@ -5,6 +5,7 @@
 //! | ExactlyOnce | a write has two transactions, or has a response and none |
 //! | NoHole | a write takes effect although the previous write of its connection was never executed |
 //! | StaleWrite | a write takes effect that was proposed after its session had moved to a later connection (ZOOKEEPER-417) |
+//! | OvertakenWrite | a write takes effect after the zxid at which its session has read on a later connection |
 //! | Leaderless | a request arrives at a server without a leader, and gets its response before the server has one |
 //! | Stalled | a request has no response while its server completes one write after another for other clients |
 
@@ -13,6 +14,7 @@ use crate::model::is_refused;
 use crate::swarm::RunOptions;
 use oxkeeper_proto::client::{ConnectResponse, ReplyHeader, XID_EVENT};
 use oxkeeper_proto::txn::{Txn, TxnEntry};
+use oxkeeper_replica::pipeline::route::{Route, route};
 use oxkeeper_types::{ErrorCode, OpCode, SessionId, Zxid};
 use std::collections::{BTreeMap, VecDeque};
 
@@ -26,7 +28,13 @@ pub(crate) struct Connection {
     /// Later connections have larger numbers.
     number: u64,
     /// Known from the handshake's response.
-    session: Option<SessionId>,
+    pub session: Option<SessionId>,
+    /// When the latest request arrived that has a response, in simulated microseconds.
+    pub answered: u64,
+    /// A read has been answered.
+    has_read: bool,
+    /// Its handshake has a transaction.
+    is_move_logged: bool,
     is_read_only: bool,
     /// Requests without a response, oldest first. The handshake is among them, with xid 0.
     pending: VecDeque<Request>,
@@ -76,10 +84,14 @@ pub(super) struct Ledger {
     committed: BTreeMap<(SessionId, i32), (Zxid, bool)>,
     /// Since when a client could rely on each connection having replaced its session's earlier ones.
     fences: BTreeMap<(SessionId, u64), u64>,
+    /// The server and the zxid of each connection's first read.
+    first_reads: BTreeMap<(SessionId, u64), (usize, Zxid)>,
+    /// The server and the zxid of each connection's last write that took effect.
+    last_writes: BTreeMap<(SessionId, u64), (usize, Zxid)>,
     /// By server. A round ends with the response to a write that arrived in it.
     rounds: Vec<u64>,
-    /// A handshake is a fence only if its leader commits it. Otherwise a deposed leader may have accepted it, and the fence is the first
-    /// write or sync.
+    /// If leaders commit handshakes, the first response after one is a fence. Otherwise a deposed leader may have accepted it, and the
+    /// fence is the first write or sync.
     commits_handshakes: bool,
     has_small_disks: bool,
 }
@@ -90,6 +102,8 @@ impl Ledger {
             arrived: BTreeMap::new(),
             committed: BTreeMap::new(),
             fences: BTreeMap::new(),
+            first_reads: BTreeMap::new(),
+            last_writes: BTreeMap::new(),
             rounds: vec![0; options.machines()],
             commits_handshakes: crate::settings::all_keep_connections(options),
             has_small_disks: crate::fault::full_disks::capacity(options).is_some(),
@@ -147,7 +161,7 @@ impl Checks {
 
     pub(crate) fn on_handshake_sent(&mut self, connection: &mut Connection, response: &ConnectResponse) {
         let Some(request) = connection.pending.pop_front() else { return };
-        connection.waits_since = self.ledger.rounds[connection.server];
+        (connection.waits_since, connection.answered) = (self.ledger.rounds[connection.server], request.arrived_at);
         // A refusal does not show whether the server is read-only.
         connection.is_read_only = response.read_only == Some(true) || self.is_read_only(connection.server);
         self.check_has_leader(connection, &request);
@@ -157,9 +171,7 @@ impl Checks {
         let session = response.session;
         connection.session = Some(session);
         // A local session is resumed without the leader.
-        if self.ledger.commits_handshakes && !self.is_mixed && !self.is_local(session) {
-            self.ledger.fences.insert((session, connection.number), self.now);
-        }
+        connection.is_move_logged = self.ledger.commits_handshakes && !self.is_mixed && !self.is_local(session);
         for request in connection.pending.clone().into_iter().filter(Request::is_write) {
             self.ledger.record(connection, session, request);
         }
@@ -182,16 +194,40 @@ impl Checks {
         let position = queue.iter().position(|request| request.xid == header.xid.0);
         let Some(request) = position.and_then(|position| queue.remove(position)) else { return };
         self.check_has_leader(connection, &request);
+        connection.answered = connection.answered.max(request.arrived_at);
         if header.xid.0 > 0 {
             connection.waits_since = self.ledger.rounds[h];
         }
         let Some(session) = connection.session else { return };
         let is_sync = request.op == Some(OpCode::Sync) && !self.has_foreign_led;
-        if header.error == 0 && (is_sync || request.is_write()) {
+        let shows_state = header.xid.0 > 0 && (header.error == 0 || header.error == ErrorCode::NoNode.number());
+        if (header.error == 0 && (is_sync || request.is_write())) || (shows_state && connection.is_move_logged) {
             self.ledger.fences.entry((session, connection.number)).or_insert(self.now);
+        }
+        let is_read = request.op.is_some_and(|op| matches!(route(op.number()), Route::Read(_)));
+        if shows_state && is_read && !std::mem::replace(&mut connection.has_read, true) {
+            self.ledger.first_reads.insert((session, connection.number), (h, header.zxid));
+            let earlier = self.ledger.last_writes.range((session, 0)..(session, connection.number));
+            for write in Vec::from_iter(earlier.map(|(_, write)| *write)) {
+                self.check_not_overtaken(session, write, (h, header.zxid));
+            }
         }
         if request.is_write() {
             self.on_write_response(connection, session, &request, header);
+        }
+    }
+
+    /// The write's connection is older than the read's. Under a ZooKeeper leader, only one server can order the two.
+    fn check_not_overtaken(&mut self, session: SessionId, write: (usize, Zxid), read: (usize, Zxid)) {
+        if write.1 > read.1 && (write.0 == read.0 || !self.has_foreign_led) {
+            let text = format!(
+                "session {session} reads at {} on server {}; its earlier write through server {} takes effect at {}",
+                read.1,
+                read.0 + 1,
+                write.0 + 1,
+                write.1
+            );
+            self.fail("OvertakenWrite", text);
         }
     }
 
@@ -243,6 +279,7 @@ impl Checks {
             return self.fail("ExactlyOnce", format!("{} and at {first}", describe()));
         }
         let Some(write) = self.ledger.arrived.get(&(session, xid)).filter(|_| !is_refused(&entry.txn)) else { return };
+        let (server, connection) = (write.server, write.connection);
         // As in ZooKeeper, a closeSession succeeds on a connection that no longer owns the session.
         let is_close = matches!(entry.txn, Txn::CloseSession { .. });
         let was_executed =
@@ -252,6 +289,11 @@ impl Checks {
             self.fail("StaleWrite", text);
         } else if let Some(previous) = write.previous.filter(|previous| !was_executed(previous)) {
             self.fail("NoHole", format!("{} without request {} of the same connection", describe(), previous));
+        }
+        self.ledger.last_writes.insert((session, connection), (server, zxid));
+        let later = self.ledger.first_reads.range((session, connection + 1)..=(session, u64::MAX));
+        for read in Vec::from_iter(later.map(|(_, read)| *read)) {
+            self.check_not_overtaken(session, (server, zxid), read);
         }
     }
 }

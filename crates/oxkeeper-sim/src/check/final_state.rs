@@ -43,10 +43,15 @@ impl Checks {
 
     /// Only the sessions in `living` have been active after `since` (simulated microseconds). Every other older session must have ended.
     pub fn check_live_sessions(&mut self, living: &[SessionId], since: u64) {
-        let old = |session: &&SessionId| self.created.get(session).is_some_and(|(created, _)| *created < since);
-        if let Some(left) = self.model.sessions.keys().filter(old).find(|session| !living.contains(session)) {
+        if let Some(left) = self.dead_session(living, since) {
             self.fail("SessionExpiry", format!("session {left} has not expired after a long time without activity"));
         }
+    }
+
+    /// An open session from before `since` that is not in `living`.
+    pub(crate) fn dead_session(&self, living: &[SessionId], since: u64) -> Option<SessionId> {
+        let old = |session: &SessionId| self.created.get(session).is_some_and(|(created, _)| *created < since);
+        self.model.sessions.keys().copied().filter(old).find(|session| !living.contains(session))
     }
 
     /// The session's client disappeared long ago.

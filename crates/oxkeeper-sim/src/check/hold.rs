@@ -63,6 +63,10 @@ impl Checks {
         self.holds[h].last_began
     }
 
+    pub(crate) fn is_connected(&self, h: usize, session: SessionId) -> bool {
+        self.holds[h].connections.values().any(|(connected, _)| *connected == session)
+    }
+
     pub(crate) fn is_holding(&self, h: usize) -> bool {
         self.holds[h].hold.is_some() && !self.holds[h].connections.is_empty()
     }

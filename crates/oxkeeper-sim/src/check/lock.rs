@@ -1,8 +1,7 @@
 //! Lock rules: which client may hold the lock, with which fence, and what remains after a release.
 //!
 //! Only mutual exclusion depends on time: a holder trusts its session's `lives_until` by its own clock, and servers expire the session by
-//! theirs. It is checked if a third of the session timeout exceeds the activity that a partitioned learner can fail to report
-//! ([`crate::workload::certain_session_ms`]) and no process is paused. In other runs it is checked only while both sessions are alive.
+//! theirs. It is checked under the conditions of ToldBeforeExpiry (`told`), and otherwise only while both sessions are alive.
 
 use super::Checks;
 use oxkeeper_proto::txn::{Txn, TxnEntry};
@@ -21,7 +20,7 @@ pub struct Holder {
     pub client: usize,
     pub session: SessionId,
     pub fence: Zxid,
-    /// The run's timing guarantees that this assumption is correct.
+    /// The conditions of ToldBeforeExpiry hold, so this assumption must be correct.
     pub certain: bool,
 }
 

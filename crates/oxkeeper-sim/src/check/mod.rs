@@ -2,7 +2,7 @@
 //!
 //! Every rule refers to one sequence: the transactions that serving servers have applied ([`Checks::commit`]), which the model applies too.
 //! Protocol rules are in `zab` and `learner_order`, client rules in `client`, `connection` and `watch`, and the others in `hold`,
-//! `lock`, `session` and `final_state`.
+//! `lock`, `session`, `told` and `final_state`.
 
 mod arrival;
 mod client;
@@ -15,6 +15,7 @@ mod local;
 mod lock;
 mod majority;
 mod session;
+mod told;
 mod transfer;
 mod watch;
 mod zab;
@@ -23,6 +24,7 @@ pub(crate) use connection::Connection;
 pub use learner_order::LearnerRequest;
 pub use lock::{Holder, LOCK_DIR, STORE};
 pub use session::SessionActivity;
+pub(crate) use told::Contact;
 pub use watch::{ClientWatches, Watching};
 
 use crate::clock::Clock;
@@ -32,7 +34,7 @@ use bytes::Bytes;
 use oxkeeper_proto::txn::TxnEntry;
 use oxkeeper_types::{Epoch, Millis, SessionId, Zxid};
 use oxkeeper_zab::LinkId;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt;
 
 #[doc(hidden)]
@@ -133,6 +135,12 @@ pub struct Checks {
     expiry_slack_us: Option<u64>,
     /// The share of the timeout that is guaranteed, as clocks may run fast.
     expiry_percent: u64,
+    /// The sessions whose expiry is committed, and those among them whose clients are yet to be checked.
+    expired: BTreeSet<SessionId>,
+    pub(crate) unchecked_expiries: Vec<SessionId>,
+    conditions: told::Conditions,
+    /// When a fault last could keep a leader from hearing a learner, in simulated microseconds.
+    pub(crate) troubled_at: u64,
     pub counts: Counts,
     /// Further counts, by their names in [`crate::coverage`]. [`Counts`] is released and cannot grow.
     pub(crate) named_counts: BTreeMap<&'static str, u64>,
@@ -258,6 +266,10 @@ impl Checks {
             expiry_percent: if options.clock_faults { 80 } else { 100 },
             expiry_slack_us: crate::fault::times_are_kept(options)
                 .then(|| options.tick_ms * 1000 * u64::from(options.sync_limit + 2) + 200_000),
+            expired: BTreeSet::new(),
+            unchecked_expiries: Vec::new(),
+            conditions: told::Conditions::default(),
+            troubled_at: 0,
             counts: Counts::default(),
             named_counts: BTreeMap::new(),
         }

@@ -1,8 +1,8 @@
 //! SessionExpiry: sessions expire neither early nor much too late. There is one rule for each point of view.
 //!
 //! 1. A *leader or standalone server* expires a session after a timeout without activity, by its own clock and counted from when it began
-//!    to track sessions. It may be late by tick rounding and queueing. This holds in every run: pauses, slow links and slow disks change
-//!    only what it receives and when it checks.
+//!    to track sessions. It may be late by tick rounding and queueing. After a fault, it may also wait for the leases of the servers
+//!    that it cannot hear, and then for a full timeout. A learner that loses its link again and again delays an expiry only once.
 //! 2. A *learner* reports every active session in its next PING response. This also holds in every run.
 //! 3. A *client* that got a response keeps its session for the timeout after it sent the request, less the activity that a partitioned
 //!    learner can fail to report. This depends on real time, and is checked only if [`crate::fault::times_are_kept`].
@@ -16,12 +16,9 @@ use oxkeeper_proto::txn::{Txn, TxnEntry};
 use oxkeeper_replica::Input;
 use oxkeeper_replica::transfer::is_transfer_packet;
 use oxkeeper_types::limits::TOUCH_DELAY_MS_MAX;
-use oxkeeper_types::{ConnId, ErrorCode, Millis, SessionId, Xid};
+use oxkeeper_types::{ConnId, ErrorCode, Millis, SessionId};
 use oxkeeper_zab::Input as ZabInput;
 use std::collections::{BTreeMap, BTreeSet};
-
-/// The type of the failover message that lists pairs of session and timeout.
-const CLAIM: Xid = Xid(11);
 
 /// What one input means for session tracking.
 pub enum SessionActivity {
@@ -31,8 +28,6 @@ pub enum SessionActivity {
     OfLearner(Vec<SessionId>),
     /// A client requests to resume the session, or a held request is replayed. The server may renew the session.
     Resumed(SessionId),
-    /// A learner has kept these sessions' connections through a hold. A granted claim renews the session.
-    Claimed(Vec<SessionId>),
     Disconnected(ConnId),
     /// A tick, at which the replica checks for expiry.
     Looks,
@@ -51,10 +46,7 @@ impl SessionActivity {
             };
         };
         match packet {
-            Packet::Request { request, .. } if is_transfer_packet(packet) && request.xid == CLAIM => {
-                let sessions = request.body.chunks(16).filter_map(|pair| pair.first_chunk());
-                Some(SessionActivity::Claimed(sessions.map(|id| SessionId(i64::from_be_bytes(*id))).collect()))
-            }
+            Packet::Request { .. } if is_transfer_packet(packet) => None,
             Packet::Request { request, .. } => Some(SessionActivity::OfLearner(vec![request.session])),
             Packet::Revalidate(Revalidate::Ask { session, .. }) => Some(SessionActivity::OfLearner(vec![*session])),
             Packet::Ping { touched: Some(touched), .. } => {
@@ -80,6 +72,9 @@ pub(super) struct SessionView {
     /// Since when it has tracked expiry, if it does.
     pub(super) tracking_since: Option<Millis>,
     heard: BTreeMap<SessionId, LastActivity>,
+    /// The last fault, and the last role change of another server, while it has tracked expiry.
+    troubled_at: Option<Millis>,
+    learner_changed_at: Option<Millis>,
     /// Sessions whose close it has proposed.
     closing: BTreeSet<SessionId>,
     /// The current step is a tick.
@@ -107,6 +102,35 @@ impl Checks {
         let served = connections.values().map(|(session, _)| *session).collect();
         self.session_views[h] =
             SessionView { tracking_since: keeps.then_some(now), local, heard, served, ..SessionView::default() };
+    }
+
+    /// How long a leader may wait for a lease to end: `syncLimit` and a tick with a margin for drift, for a master and its observer.
+    pub(crate) fn lease_wait(&self) -> Millis {
+        Millis(if self.is_ensemble { 2 * self.tick.0 * (self.sync_limit + 1) * 17 / 16 } else { 0 })
+    }
+
+    /// A fault may keep a leader from hearing a learner.
+    pub(crate) fn on_trouble(&mut self) {
+        self.troubled_at = self.now;
+        for h in 0..if self.is_ensemble { self.clocks.len() } else { 0 } {
+            self.session_views[h].troubled_at = Some(self.millis(h));
+        }
+    }
+
+    pub(super) fn on_learner_change(&mut self) {
+        for h in 0..self.clocks.len() {
+            self.session_views[h].learner_changed_at = Some(self.millis(h));
+        }
+    }
+
+    pub(crate) fn has_expired(&self, session: SessionId) -> bool {
+        self.expired.contains(&session)
+    }
+
+    /// Whether the server is due to check for expiry.
+    pub(crate) fn has_ticked(&self, h: usize) -> bool {
+        let view = &self.session_views[h];
+        view.has_ticked && view.tracking_since.is_some()
     }
 
     /// A client has opened or resumed a session on this server.
@@ -159,9 +183,6 @@ impl Checks {
                         self.record_activity(h, session);
                     }
                 }
-            }
-            SessionActivity::Claimed(sessions) => {
-                sessions.into_iter().for_each(|session| self.on_session_activity(h, SessionActivity::Resumed(session)));
             }
             SessionActivity::Disconnected(conn) => self.on_connection_closed(h, conn, None),
             SessionActivity::Looks => self.session_views[h].has_ticked = true,
@@ -231,8 +252,10 @@ impl Checks {
         let (now, tick) = (self.millis(h), self.tick);
         // A deposed leader does not know its successor's sessions.
         let leads = !self.is_ensemble || self.last_leader() == Some(h);
+        let lease_wait = self.lease_wait();
         let view = &mut self.session_views[h];
         let Some(since) = view.tracking_since.filter(|_| leads && now >= view.next_check_at) else { return };
+        let calm_from = view.troubled_at.map_or(since, |at| at.max(since)) + lease_wait;
         view.next_check_at = now + tick;
         // Deadlines are rounded to ticks, and checks are a tick apart. A request can also be queued for as long as a leader waits for its
         // followers.
@@ -243,7 +266,11 @@ impl Checks {
         for (session, timeout) in self.model.sessions.iter().filter(|(session, _)| applied(session)) {
             let (session, timeout) = (*session, *timeout);
             let heard = *view.heard.entry(session).or_default().possible.get_or_insert(now);
-            if now > heard.max(since) + timeout + slack && !view.closing.contains(&session) {
+            let mut from = heard.max(calm_from);
+            if view.learner_changed_at.is_some_and(|at| at + lease_wait > from) {
+                from = from + timeout + lease_wait;
+            }
+            if now > from + timeout + slack && !view.closing.contains(&session) {
                 overdue = overdue.max(Some((session, now - heard.max(since), timeout)));
             }
         }
@@ -292,8 +319,11 @@ impl Checks {
     pub fn session_may_end(&mut self, session: SessionId) {
         self.alive.insert(session, None);
     }
-    /// A session was closed. The transaction does not show whether it expired.
-    pub(super) fn check_not_ended_early(&mut self, session: SessionId) {
+    /// A session's close is committed.
+    pub(super) fn on_session_closed(&mut self, session: SessionId, is_expiry: bool) {
+        if is_expiry && self.expired.insert(session) {
+            self.unchecked_expiries.push(session);
+        }
         if let Some(until) = self.alive.remove(&session).flatten().filter(|until| *until > self.now) {
             let text = format!("session {session} ended {} ms too early", (until - self.now) / 1000);
             self.fail("SessionExpiry", text);

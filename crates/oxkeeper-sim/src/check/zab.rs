@@ -181,6 +181,7 @@ impl Checks {
     pub fn on_role(&mut self, h: usize, running: &Running, role: RoleChange) {
         self.note_elected(h, role);
         self.track_leader(h, running, role);
+        self.on_learner_change();
         self.set_tracks_sessions(h, matches!(role, RoleChange::Leading { .. }));
         let RoleChange::Leading { epoch } = role else { return };
         self.record_durable(h, running.durable);
@@ -222,6 +223,7 @@ impl Checks {
     /// A clock leap alone does not make the current disk operation overdue.
     pub fn clock_leaps(&mut self, h: usize, ms: i64) {
         self.clocks[h].leap(ms);
+        self.on_rate_ended(i64::from(i32::MAX));
         self.jobs[h].1 = self.jobs[h].1 + Millis(ms);
     }
 
@@ -452,7 +454,7 @@ impl Checks {
         }
         match entry.txn {
             Txn::CreateSession { .. } => drop(self.created.insert(entry.header.session, (self.now, zxid))),
-            Txn::CloseSession { .. } => self.check_not_ended_early(entry.header.session),
+            Txn::CloseSession { .. } => self.on_session_closed(entry.header.session, entry.header.cxid == 0),
             _ => {}
         }
         self.check_session_order(&entry);

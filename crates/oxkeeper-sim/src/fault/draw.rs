@@ -1,6 +1,6 @@
 //! Draws a run's faults from its seed. Each kind has its own random stream, so that adding a kind does not change the others.
 
-use super::{Fault, Strain, Target, corruption, machine, peers, strain, transfer};
+use super::{Fault, Strain, Target, Transport, corruption, machine, peers, strain, transfer};
 use crate::foreign::plan as foreign;
 use crate::members::Members;
 use crate::points;
@@ -20,9 +20,6 @@ pub fn plan(options: &RunOptions) -> Vec<(u64, Fault)> {
         (0..options.faults).map(|_| (r.between(span / 20, span * 19 / 20), draw(r, options))).collect();
     faults.extend(hanging_disks(options));
     faults.extend(isolated_lock_holders(options));
-    if options.locks == Locks::Steady {
-        faults.retain(|(_, fault)| !is_late(fault));
-    }
     faults.sort_by_key(|(at, _)| *at);
     faults.extend(peers::plan(options));
     faults.extend(machine::plan(options));
@@ -34,6 +31,7 @@ pub fn plan(options: &RunOptions) -> Vec<(u64, Fault)> {
     faults.extend(transfer::plan(options));
     faults.extend(super::full_disks::plan(options));
     faults.extend(super::failover::plan(options));
+    faults.extend(super::transport::plan(options));
     faults
 }
 
@@ -87,6 +85,12 @@ pub(super) fn target(r: &mut Random, options: &RunOptions) -> Target {
     if r.chance(35) { Target::Leader } else { Target::Server(r.index(options.servers())) }
 }
 
+/// Mostly within 2%, so that ToldBeforeExpiry applies, and otherwise within 10%.
+fn clock_rate(r: &mut Random) -> i64 {
+    let off = r.between(0, 200_000) as i64 - 100_000;
+    1_000_000 + if off % 4 == 0 { off } else { off / 5 }
+}
+
 fn draw(r: &mut Random, options: &RunOptions) -> Fault {
     loop {
         let target = target(r, options);
@@ -112,7 +116,7 @@ fn draw(r: &mut Random, options: &RunOptions) -> Fault {
             15 => Fault::Slow { target, extra_us: r.between(10_000, 800_000), us },
             16 => Fault::ResetConnections { percent: r.between(10, 100) },
             17 if r.chance(50) => Fault::ClockJump { target, ms: r.between(0, 7_200_000) as i64 - 3_600_000 },
-            17 => Fault::ClockRate { target, rate_ppm: r.between(900_000, 1_100_000) as i64, us },
+            17 => Fault::ClockRate { target, rate_ppm: clock_rate(r), us },
             18 => Fault::DiskSlow { target, times: r.between(5, 400), us },
             19 => Fault::DiskFails { target, nth: r.between(1, 40) },
             20 => Fault::DiskFull { target, us },
@@ -159,6 +163,7 @@ fn allowed(fault: &Fault, options: &RunOptions) -> bool {
         | LeaderLeavesHalf
         | NextList { .. }
         | Strain(_)
+        | Transport(_)
         | Replaced { .. }
         | Lie(_)
         | Rot { .. }
@@ -179,4 +184,5 @@ fn is_late(fault: &Fault) -> bool {
     use Fault::{DiskHangs, DiskSlow, FilesSlow, Pause, Slow, Strain as Besides};
     matches!(fault, FilesSlow { .. } | Pause { .. } | Slow { .. } | DiskSlow { .. } | DiskHangs { .. })
         || matches!(fault, Besides(Strain::Deposed { .. } | Strain::Hops { .. }) | Fault::Fill(_))
+        || matches!(fault, Fault::Transport(Transport::Bandwidth { .. } | Transport::StalledWrites { .. }))
 }

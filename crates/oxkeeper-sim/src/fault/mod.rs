@@ -3,9 +3,9 @@
 //! Every fault ends, after a delay or when the run is healed. Faults that Zab cannot survive are excluded: loss of synced data when the
 //! other voters are not a quorum, and loss that a voter cannot detect (only observers are wiped).
 
-mod calm_failover;
 mod corruption;
 mod draw;
+mod drills;
 pub(crate) mod failover;
 pub(crate) mod full_disks;
 mod left_dead;
@@ -14,12 +14,15 @@ mod machine;
 mod peers;
 mod strain;
 mod transfer;
+mod transport;
 
 pub use draw::{leaves_half, plan, times_are_kept};
 pub use left_dead::LeftDead;
 pub use machine::{is_slow, is_snapshot};
 pub use peers::SnapshotAbort;
 pub use strain::Strain;
+pub use transport::Transport;
+pub(crate) use transport::has_backoff;
 
 use crate::foreign::Release;
 use crate::foreign::faulty_peer::ProtocolFault;
@@ -188,6 +191,7 @@ pub enum Fault {
         seed: u64,
     },
     Strain(Strain),
+    Transport(Transport),
     /// A member is replaced by Oxkeeper or by this ZooKeeper release, which takes over its files.
     Replaced {
         server: usize,
@@ -231,6 +235,8 @@ pub enum Undo {
     Widow(SnapshotAbort),
     /// The next step of a [`Strain`].
     Strain(Strain),
+    /// The next step of a [`Transport`] fault.
+    Transport(Transport),
     /// With the `stranger-believed` mutant, the impostor returns.
     Stranger {
         epoch: i64,
@@ -254,6 +260,7 @@ impl World {
     pub(crate) fn inject(&mut self, n: usize) {
         let fault = self.faults[n].1.clone();
         self.trace.note(self.now, Actor::World, "fault", &[n as i64], || format!("{n} {fault:?}"));
+        self.check.on_trouble();
         let nodes = self.hosts.len() + self.clients.len();
         match fault {
             Fault::Kill { target, restart_us } => self.stop(target, Crash::Killed, restart_us),
@@ -322,6 +329,7 @@ impl World {
             Fault::Fill(fill) => self.fill(&fill),
             Fault::Burst(burst) => self.schedule_burst(burst),
             Fault::Strain(strain) => self.strain(strain),
+            Fault::Transport(fault) => self.inject_transport_fault(fault),
             Fault::Transfer { via, to } => self.request_transfer(via, to),
             Fault::OrderlyStop { target } => self.orderly_stop(target),
             Fault::FilesSlow { target, kind, times, us } => self.slow_files(target, kind, times, us),
@@ -425,6 +433,9 @@ impl World {
 
     pub(crate) fn undo(&mut self, undo: Undo) {
         self.trace.note(self.now, Actor::World, "undo", &[], || format!("{undo:?}"));
+        if !matches!(undo, Undo::Transport(_) | Undo::Client(_)) {
+            self.check.on_trouble();
+        }
         match undo {
             Undo::Network => {
                 self.net.heal(self.now);
@@ -455,6 +466,7 @@ impl World {
             Undo::Client(c) => self.client_returns(c),
             Undo::Widow(step) => self.advance_snapshot_abort(step),
             Undo::Strain(step) => self.strain(step),
+            Undo::Transport(step) => self.inject_transport_fault(step),
             Undo::Stranger { epoch, member } => self.start_impostor(Target::Leader, epoch, member),
             Undo::StrangerGoes(key) => self.net.close(self.now, key, 0),
         }
@@ -473,7 +485,7 @@ impl World {
         (0..self.hosts.len()).filter(|h| Some(*h) != dead).for_each(|h| self.revive(h));
         self.leave_dead();
         self.alone = None;
-        self.net.heal(self.now);
+        self.net.restore(self.now);
         for h in 0..self.hosts.len() {
             self.undo(Undo::ClockRate(h));
             self.undo(Undo::DiskSlow(h));

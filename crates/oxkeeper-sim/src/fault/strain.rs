@@ -6,7 +6,6 @@ use super::{Fault, Target, Undo};
 use crate::random::Random;
 use crate::swarm::RunOptions;
 use crate::trace::Actor;
-use crate::workload::Locks;
 use crate::world::{Crash, Event, World};
 
 /// Time for clients to move to their side before the partition.
@@ -51,8 +50,7 @@ pub(super) fn plan(options: &RunOptions) -> Vec<(u64, Fault)> {
         return strains;
     }
     let mut add = |at: u64, strain| strains.push((at, Fault::Strain(strain)));
-    // Steady locks rule out pauses and slow server clocks.
-    let may_depose = options.network_faults && options.faults > 0 && options.locks != Locks::Steady;
+    let may_depose = options.network_faults && options.faults > 0;
     if options.voters > 2 && options.clients > 1 && may_depose && r.chance(60) {
         for _ in 0..r.between(1, 2) {
             let strain = Strain::Deposed { seed: r.draw(), us: r.between(5_000_000, 15_000_000) };
@@ -219,6 +217,7 @@ impl World {
 
     /// Changes the rate of a machine's clock and of the checkers' copy.
     pub(super) fn set_clock_rate(&mut self, h: usize, rate_ppm: i64) {
+        self.check.on_rate_ended(self.hosts[h].clock.rate_ppm());
         self.hosts[h].clock.set_rate(self.now, rate_ppm);
         self.check.clocks[h].set_rate(self.now, rate_ppm);
         // Their timers were computed at the old rate.

@@ -7,7 +7,7 @@ use crate::machine;
 use crate::random::Random;
 use crate::swarm::RunOptions;
 use crate::trace::Actor;
-use crate::workload::{Burst, Locks};
+use crate::workload::Burst;
 use crate::world::{Event, World};
 use oxkeeper_machine::thread;
 use oxkeeper_machine::time::{Duration, Instant};
@@ -24,7 +24,7 @@ pub(super) fn plan(options: &RunOptions) -> Vec<(u64, Fault)> {
         return faults;
     }
     // Hops slow down links, which rules out the checks that depend on real time.
-    let hops = options.network_faults && options.faults > 0 && options.locks != Locks::Steady && r.chance(30);
+    let hops = options.network_faults && options.faults > 0 && r.chance(30);
     for _ in 0..r.between(2, 8) {
         let (at, to) = (r.between(span / 10, span * 9 / 10), r.index(servers));
         let (via, stops) = (target(r, options), options.crashes && r.chance(10));
@@ -58,7 +58,7 @@ pub(super) fn plan(options: &RunOptions) -> Vec<(u64, Fault)> {
 
 /// Whether clients leave delayed writes on their previous server before each transfer.
 fn has_stale_writes(options: &RunOptions) -> bool {
-    let may_cut = options.network_faults && options.faults > 0 && options.locks != Locks::Steady;
+    let may_cut = options.network_faults && options.faults > 0;
     may_cut && !Others::of(options).members && Random::new(options.seed, "stale writes").chance(15)
 }
 

@@ -110,6 +110,9 @@ impl World {
             self.foreign_peers.hosts.insert(h, foreign_host);
         }
         self.check.is_mixed = Others::of(&self.options).members;
+        if self.check.is_mixed {
+            self.check.set_has_zookeeper(true);
+        }
     }
 
     pub(crate) fn is_foreign(&self, h: usize) -> bool {
@@ -241,6 +244,7 @@ impl World {
             self.check.fail("recovery", format!("the files of server {} cannot be handed on: {error}", h + 1));
         }
         self.check.counts.replaced += 1;
+        self.check.set_has_zookeeper(!self.foreign_peers.hosts.is_empty());
         self.restart_after(h, REPLACED_US);
     }
 

@@ -1,6 +1,7 @@
 //! Injects built-in mutants between a replica and its server, by altering outputs and forging inputs. Mutants of the server's own threads
 //! are source mutants (`cargo xtask mutants`).
 
+use super::timing_mutants::TimingMutants;
 use crate::mutants::Mutant;
 use crate::random::Random;
 use oxkeeper_proto::quorum::{AckEpoch, Packet};
@@ -21,6 +22,7 @@ pub struct FaultInjector {
     held: Vec<PeerOutput>,
     /// The link of a leader that has sent a PING before its learner serves.
     early_ping: Option<LinkId>,
+    timing: TimingMutants,
 }
 
 impl FaultInjector {
@@ -32,11 +34,15 @@ impl FaultInjector {
             looking: true,
             held: Vec::new(),
             early_ping: None,
+            timing: TimingMutants::default(),
         }
     }
 
     /// Alters an input, or drops it by returning `None`.
-    pub fn filter_input(&mut self, mut input: Input, zab: impl FnOnce() -> Option<ZabReport>) -> Option<Input> {
+    pub fn filter_input(&mut self, mut input: Input, zab: impl Fn() -> Option<ZabReport>) -> Option<Input> {
+        if self.planted.is_some_and(|bug| !self.timing.filter(bug, &mut input, &zab)) {
+            return None;
+        }
         match (self.planted, &mut input) {
             (Some(Mutant::AckBeforeSync), Input::Persisted(done)) if !is_truncation(done) => return None,
             (Some(Mutant::HistoryWithHole), Input::Peer(ZabInput::HistoryRead { txns: Some(txns), .. }))
@@ -67,8 +73,8 @@ impl FaultInjector {
         self.forged.pop_front()
     }
 
-    /// Alters the outputs from the offsets `[persists, peers]` on, and all controls.
-    pub fn tamper(&mut self, out: &mut Outputs, [persists, peers]: [usize; 2]) {
+    /// Alters the outputs from the offsets `[persists, peers, controls]` on.
+    pub fn tamper(&mut self, out: &mut Outputs, [persists, peers, controls]: [usize; 3]) {
         for control in &out.controls {
             if let Control::Serve { mode } = control {
                 self.looking = *mode == Mode::Looking;
@@ -81,8 +87,10 @@ impl FaultInjector {
             self.forged.extend(Mutant::forged_confirmations(&batch).into_iter().map(Input::Persisted));
         }
         out.persist.append(&mut batch);
-        for output in out.peers.split_off(peers) {
-            self.pass(bug, output, &mut out.peers);
+        for mut output in out.peers.split_off(peers) {
+            if self.timing.pass(bug, &mut output) {
+                self.pass(bug, output, &mut out.peers);
+            }
         }
         match bug {
             Mutant::SyncOvertaken => out.peers[peers..].sort_by_key(is_sync),
@@ -106,6 +114,7 @@ impl FaultInjector {
             Mutant::LiarKept => {
                 out.peers.retain(|o| !matches!(o, PeerOutput::CloseLink { why: LinkEnd::Misbehaved(_), .. }));
             }
+            Mutant::ReadOvertakesWrite => self.timing.establish_early(out, controls),
             Mutant::MessagesOvertake => self.overtake(&mut out.peers[peers..]),
             Mutant::ServesWhileLooking => {
                 out.controls.retain(|c| !matches!(c, Control::Close { reason: CloseReason::NotServing, .. }));

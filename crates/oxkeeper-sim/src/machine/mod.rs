@@ -11,6 +11,7 @@ mod log;
 mod simulation;
 mod sockets;
 mod stack;
+mod timing_mutants;
 mod watched;
 
 pub(crate) use disk::pass_point;

@@ -141,6 +141,12 @@ impl Kernel {
         self.sockets.all.get(&socket).is_some_and(|socket| socket.room(self.sockets.window) == 0)
     }
 
+    /// Whether the running thread's server has a client connection whose window is full.
+    pub(super) fn has_blocked_client(&self) -> bool {
+        let is_own = |socket: &Socket| Some(socket.machine) == self.machine() && socket.own.port() == SERVER_PORTS[0];
+        self.sockets.all.values().filter(|socket| socket.blocked).any(is_own)
+    }
+
     /// Delivers bytes, or end of stream for `None`.
     pub fn deliver(&mut self, id: u64, bytes: Option<&[u8]>) {
         let Some(socket) = self.sockets.all.get_mut(&id) else { return };

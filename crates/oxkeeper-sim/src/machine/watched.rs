@@ -257,7 +257,7 @@ impl Watched {
 
     /// Observes the outputs from the given offsets on.
     fn report_outputs(&mut self, out: &mut Outputs, [persists, peers, controls]: [usize; 3]) {
-        self.fault_injector.tamper(out, [persists, peers]);
+        self.fault_injector.tamper(out, [persists, peers, controls]);
         for request in &out.persist[persists..] {
             self.passes(points::of_persist(request));
             self.observe(Observation::Persist(request.clone()));

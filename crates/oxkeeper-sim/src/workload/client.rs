@@ -2,7 +2,7 @@
 
 use super::contender::{Contender, Locks};
 use super::requests::{self, Operation};
-use crate::check::{ClientWatches, LOCK_DIR};
+use crate::check::{ClientWatches, Contact, LOCK_DIR};
 use crate::clock::Clock;
 use crate::keeper::{self, KeeperRequest};
 use crate::members::Members;
@@ -24,6 +24,9 @@ const DIAL_TIMEOUT_US: u64 = 700_000;
 const DIAL_PAUSE_US: u64 = 60_000;
 /// The pause for a client that reconnects at once.
 const HASTY_PAUSE_US: u64 = 1_000;
+/// The usual and the worst drift of a client's clock in runs with clock faults.
+const DRIFT_PPM: u64 = 10_000;
+const DRIFT_PPM_MAX: u64 = 100_000;
 
 /// A request in flight.
 #[derive(Clone, Debug)]
@@ -55,6 +58,7 @@ pub struct Client {
     /// Set in runs with a lock.
     pub contender: Option<Contender>,
     pub(super) clock: Clock,
+    pub(crate) contact: Contact,
     /// It reconnects at once when this connection ends.
     pub(super) hasty: bool,
     /// Sessions that ended, or were left to expire, and must be gone in the end.
@@ -73,7 +77,21 @@ pub struct Client {
     made: Vec<String>,
 }
 
+fn clock(index: usize, options: &RunOptions) -> Clock {
+    let r = &mut Random::new(options.seed ^ (index as u64 + 1) << 40, "client clock");
+    let mut clock = Clock::new(r, false);
+    if options.clock_faults {
+        let off = if r.chance(10) { DRIFT_PPM_MAX } else { DRIFT_PPM };
+        clock.set_rate(0, (1_000_000 - off + r.below(2 * off + 1)) as i64);
+    }
+    clock
+}
+
 impl Client {
+    fn timeout_us(&self) -> u64 {
+        self.session.timeout_ms() as u64 * 1000
+    }
+
     pub fn new(index: usize, options: &RunOptions) -> Client {
         let mut random = Random::new(options.seed ^ (index as u64 + 1) << 40, "client");
         let timeout_ms = options.session_timeout_ms as i32;
@@ -82,12 +100,7 @@ impl Client {
         let session_options = SessionOptions { timeout_ms, read_only: may_read_only, ..SessionOptions::default() };
         let session = Session::new(session_options.clone());
         let next_server = random.index(options.servers());
-        let (contender, clock) = match options.locks {
-            Locks::None => (None, Clock::exact()),
-            Locks::Steady | Locks::Any => {
-                (Some(Contender::new(index, options)), super::contender::clock(index, options))
-            }
-        };
+        let contender = (options.locks != Locks::None).then(|| Contender::new(index, options));
         Client {
             generation: 0,
             session,
@@ -99,7 +112,8 @@ impl Client {
             retired: false,
             served: false,
             contender,
-            clock,
+            clock: clock(index, options),
+            contact: Contact::default(),
             hasty: false,
             abandoned: Vec::new(),
             random,
@@ -177,6 +191,7 @@ impl World {
                         let client = &mut self.clients[c];
                         client.generation = generation;
                         client.conn = Some((key, server));
+                        client.contact.on_connected();
                         client.session.on_connected(&format!("server {}", server + 1), now);
                         self.flush_client(c);
                         self.client_after(5_000, c, ClientEvent::Tick);
@@ -312,11 +327,50 @@ impl World {
                 if let Err(error) = self.clients[c].session.on_bytes(&bytes, now) {
                     return self.check.fail("ClientProtocol", format!("client {}: {error}", c + 1));
                 }
+                let client = &mut self.clients[c];
+                client.contact.on_received(self.now, bytes.len(), client.timeout_us(), &client.clock);
+                self.check_told(c);
                 self.take_outcomes(c);
                 self.contend(c);
                 self.flush_client(c);
             }
             Message::Closed => self.client_disconnects(c, false),
+        }
+    }
+
+    /// Whether the conditions of ToldBeforeExpiry hold for this client.
+    pub(super) fn is_guaranteed(&self, c: usize) -> bool {
+        let client = &self.clients[c];
+        !client.contact.is_excused(self.now) && self.check.is_guaranteed(client.timeout_us(), &client.clock)
+    }
+
+    /// Checks the running clients of the sessions that have just expired.
+    pub(crate) fn check_expiries(&mut self) {
+        while let Some(session) = self.check.unchecked_expiries.pop() {
+            let Some(c) = self.clients.iter().position(|client| client.session.id() == session) else { continue };
+            let Client { contact, session, .. } = &self.clients[c];
+            let is_connected = session.state() == SessionState::Connected && contact.is_connected(self.now);
+            if contact.is_excused(self.now) || (is_connected && !contact.is_timely(self.now)) {
+                self.check.count("expiries after late data");
+            } else if self.is_guaranteed(c) {
+                self.check.count("expiries of running clients");
+            }
+            self.check_told(c);
+        }
+    }
+
+    fn check_told(&mut self, c: usize) {
+        let Client { contact, session, conn: Some((_, server)), .. } = &self.clients[c] else { return };
+        let is_connected = session.state() == SessionState::Connected && contact.is_timely(self.now);
+        if is_connected && self.check.has_expired(session.id()) && self.is_guaranteed(c) {
+            let text = format!(
+                "session {} of {} ms has expired, and client {} considers itself connected to server {}",
+                session.id(),
+                session.timeout_ms(),
+                c + 1,
+                server + 1
+            );
+            self.check.fail("ToldBeforeExpiry", text);
         }
     }
 

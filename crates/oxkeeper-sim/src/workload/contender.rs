@@ -5,7 +5,6 @@
 
 use super::requests::Operation;
 use crate::check::{Holder, LOCK_DIR, STORE};
-use crate::clock::Clock;
 use crate::mutants::Mutant;
 use crate::random::Random;
 use crate::swarm::RunOptions;
@@ -36,42 +35,14 @@ const REST_US: u64 = 500_000;
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Locks {
     None,
-    /// Arbitrary timing: a holder may assume the lock after its session has expired.
+    /// With any session timeout, under any fault.
     Any,
-    /// Long sessions and no pauses: a holder assumes the lock only while it has it.
-    Steady,
 }
 
 impl Locks {
     pub fn draw(r: &mut Random) -> Locks {
-        *r.pick(&[Locks::None, Locks::None, Locks::None, Locks::Any, Locks::Steady])
+        *r.pick(&[Locks::None, Locks::None, Locks::None, Locks::Any, Locks::Any])
     }
-}
-
-/// The usual and the worst drift of a client's clock in runs with clock faults.
-const DRIFT_PPM: u64 = 10_000;
-const DRIFT_PPM_MAX: u64 = 100_000;
-
-/// The session timeout, in milliseconds, that makes the lock exclusive in real time. A holder relies on two thirds of it by its own clock,
-/// from when it sent a request. A server expires the session after all of it by its clock, less the slack of SessionExpiry. Server clocks
-/// drift by up to 10%, and such a holder's by 1%.
-pub fn certain_session_ms(options: &RunOptions) -> u64 {
-    let slack = (options.tick_ms * u64::from(options.sync_limit + 2) + 200) as f64;
-    let (slack, lasts, counts) =
-        if options.clock_faults { (slack / 0.9, 1.0 / 1.1, 2.0 / 3.0 / 0.99) } else { (slack, 1.0, 2.0 / 3.0) };
-    (slack / (lasts - counts)) as u64 + 100
-}
-
-/// A contender's clock. It drifts in runs with clock faults, and by much more for a quarter of the clients with [`Locks::Any`].
-pub(super) fn clock(index: usize, options: &RunOptions) -> Clock {
-    let r = &mut Random::new(options.seed ^ (index as u64 + 1) << 40, "client clock");
-    let mut clock = Clock::new(r, false);
-    if options.clock_faults {
-        let far = options.locks == Locks::Any && r.chance(25);
-        let off = if far { DRIFT_PPM_MAX } else { DRIFT_PPM };
-        clock.set_rate(0, (1_000_000 - off + r.below(2 * off + 1)) as i64);
-    }
-    clock
 }
 
 enum Phase {
@@ -230,7 +201,7 @@ impl World {
             client: c,
             session: client.session.id(),
             fence: placed.fence,
-            certain: self.options.locks == Locks::Steady,
+            certain: self.is_guaranteed(c),
         })
     }
 

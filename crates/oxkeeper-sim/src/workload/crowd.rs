@@ -15,7 +15,7 @@ use oxkeeper_types::{CreateMode, OpCode, SessionId, Xid, Zxid, acl};
 /// The number of ephemeral paths that idle sessions compete for.
 const PLACES: u64 = 40;
 /// Connection generations from here on belong to no client's session, so their responses are dropped.
-const CROWD_GENERATION: u64 = 1 << 40;
+pub(super) const CROWD_GENERATION: u64 = 1 << 40;
 
 impl World {
     /// Opens sessions from the clients' machines on all servers at once. Returns their timeout in milliseconds.
@@ -66,6 +66,11 @@ impl World {
         }
     }
 
+    pub(crate) fn submit_read(&mut self, c: usize, r: &mut Random) {
+        let (op, request) = requests::read(r);
+        self.submit(c, op, request);
+    }
+
     /// While a leader is partitioned, its side mostly syncs and reads, and the other side mostly writes.
     pub(crate) fn submit_on_both_sides(&mut self, seed: u64, leader: usize) {
         let r = &mut Random::new(seed, "wave");
@@ -92,9 +97,8 @@ impl World {
     }
 }
 
-/// A handshake and pipelined requests: possibly an ephemeral create, and possibly a close followed by a create that comes too late.
-fn initial_bytes(r: &mut Random, timeout_ms: i32) -> Vec<u8> {
-    let mut bytes = Vec::new();
+/// The handshake of a new session.
+pub(super) fn append_handshake(bytes: &mut Vec<u8>, timeout_ms: i32) {
     let connect = ConnectRequest {
         protocol_version: 0,
         last_zxid_seen: Zxid::ZERO,
@@ -103,7 +107,13 @@ fn initial_bytes(r: &mut Random, timeout_ms: i32) -> Vec<u8> {
         password: vec![0; 16],
         read_only: Some(false),
     };
-    frame::append(&mut bytes, |b| connect.write(&mut Writer::new(b)));
+    frame::append(bytes, |b| connect.write(&mut Writer::new(b)));
+}
+
+/// A handshake and pipelined requests: possibly an ephemeral create, and possibly a close followed by a create that comes too late.
+fn initial_bytes(r: &mut Random, timeout_ms: i32) -> Vec<u8> {
+    let mut bytes = Vec::new();
+    append_handshake(&mut bytes, timeout_ms);
     let mut xid = 0;
     let mut append = |request: Request| {
         xid += 1;

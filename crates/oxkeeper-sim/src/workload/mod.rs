@@ -5,10 +5,11 @@ mod client;
 mod contender;
 mod crowd;
 pub(crate) mod requests;
+pub(crate) mod slow_reader;
 
 pub use burst::Burst;
 pub use client::{Client, Pending};
-pub use contender::{Locks, certain_session_ms};
+pub use contender::Locks;
 pub use requests::Operation;
 
 #[doc(hidden)]

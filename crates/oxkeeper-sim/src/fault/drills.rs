@@ -1,0 +1,345 @@
+//! Drills: one fault in a converged, healthy ensemble, where the outcome is known exactly. The other rules allow a server to close a
+//! connection at any time, and to keep a session for as long as faults go on.
+
+use super::Target;
+use crate::foreign::plan::Others;
+use crate::members::Members;
+use crate::mutants::Mutant;
+use crate::network::{ConnKey, Message};
+use crate::random::Random;
+use crate::swarm::RunOptions;
+use crate::trace::Actor;
+use crate::workload::slow_reader;
+use crate::world::{Crash, World};
+use oxkeeper_replica::output::Mode;
+use oxkeeper_storage::fault_disk::Loss;
+use oxkeeper_types::SessionId;
+use oxkeeper_types::limits::OUTBOX_BYTES_HIGH;
+
+/// Longer than any hold.
+const FAILOVER_US: u64 = 2_500_000;
+/// A connection is held for a quarter of its session timeout. That must suffice for an election after the leader is killed.
+const KILL_SESSION_MS_MIN: u64 = 2000;
+/// An election takes longer if the leader is silent, and an observer first waits for its master.
+const SESSION_MS_MIN: u64 = 4000;
+/// What must remain of `syncLimit` when learners suspect a silent leader: a second probe and an election.
+const SILENT_FAILOVER_US: u64 = 1_500_000;
+/// The longest time for which one learner hears the leader after the others.
+const LATE_US_MAX: u64 = 1_500_000;
+/// A follower that its live leader refuses closes its connections within this time.
+const REFUSED_US_MAX: u64 = 900_000;
+/// The share of the runs with a slow reader, which costs megabytes of copying.
+const SLOW_READER_PERCENT: u64 = 10;
+const PARTITION_PERCENT: u64 = 60;
+const POLL_US: u64 = 200_000;
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Drill {
+    /// KeepsConnections and KeepsSessions, under load.
+    LeaderKilled,
+    /// The same without a FIN. One learner may hear the leader for longer.
+    LeaderVanishes,
+    /// The same while the leader still reaches its clients.
+    LeaderIsolated,
+    /// ToldBeforeExpiry: a server and its idle clients are cut off together until their sessions have expired.
+    Partition,
+    /// SessionExpiry: a dead client's session expires although its follower's link is reset periodically.
+    DeadClient,
+    /// HoldBounded: a follower that its live leader refuses lets its clients move.
+    FollowerRefused,
+    /// Liveness: a member with a new address rejoins.
+    NewAddress,
+    /// KeepsSessions: a client that pings keeps its session while it is sent more than it can read.
+    SlowReader,
+}
+
+fn sync_us(options: &RunOptions) -> u64 {
+    options.tick_ms * 1000 * u64::from(options.sync_limit)
+}
+
+/// When learners probe the voters about a silent leader.
+fn suspicion_us(options: &RunOptions) -> u64 {
+    (sync_us(options) / 4).max(options.tick_ms * 1250).max(1_000_000)
+}
+
+impl Drill {
+    /// In ensemble drills, the remaining voters must be a quorum, and no server may need a snapshot or a second election.
+    fn fits(self, options: &RunOptions) -> bool {
+        let has_spare_voter = options.voters >= 3 && !options.weighted && options.members == Members::Same;
+        // A faulty leader may still be waiting for the next dial.
+        let is_stable = has_spare_voter && !Others::of(options).liars && options.counter_max().is_none();
+        let sends_diffs = options.commit_log_count >= 100 && !options.knobs.force_snapshot_sync;
+        let holds = is_stable && !options.knobs.force_snapshot_sync && crate::settings::all_keep_connections(options);
+        let timeout_ms = options.session_timeout_ms;
+        match self {
+            Drill::LeaderKilled => holds && sends_diffs && timeout_ms >= KILL_SESSION_MS_MIN,
+            Drill::LeaderVanishes | Drill::LeaderIsolated => {
+                let has_time = sync_us(options) >= suspicion_us(options) + SILENT_FAILOVER_US;
+                holds && sends_diffs && has_time && timeout_ms >= SESSION_MS_MIN
+            }
+            Drill::DeadClient => holds,
+            Drill::FollowerRefused => holds && timeout_ms >= SESSION_MS_MIN,
+            Drill::NewAddress | Drill::Partition => is_stable,
+            Drill::SlowReader => options.counter_max().is_none(),
+        }
+    }
+
+    /// The drills that find a mutant.
+    fn of_mutant(mutant: Mutant) -> Option<Drill> {
+        Some(match mutant {
+            Mutant::LateProbeDropped | Mutant::ObserverDialHangs => Drill::LeaderVanishes,
+            Mutant::LeaderOutlastsLease | Mutant::LearnerWithoutLease => Drill::Partition,
+            Mutant::SlowReaderUnheard => Drill::SlowReader,
+            Mutant::ClaimRenews => Drill::DeadClient,
+            Mutant::DeadElectionLinkKept => Drill::NewAddress,
+            Mutant::RefusalIgnored => Drill::FollowerRefused,
+            _ => return None,
+        })
+    }
+
+    /// A failover where the settings allow one, and often one of the other drills.
+    fn draw(r: &mut Random, options: &RunOptions) -> Vec<Drill> {
+        let failover =
+            *r.pick(&[Drill::LeaderKilled, Drill::LeaderVanishes, Drill::LeaderVanishes, Drill::LeaderIsolated]);
+        let mut drills = vec![if failover.fits(options) { failover } else { Drill::LeaderKilled }];
+        drills.extend([Drill::DeadClient, Drill::FollowerRefused, Drill::NewAddress].get(r.index(5)));
+        drills.extend(r.chance(PARTITION_PERCENT).then_some(Drill::Partition));
+        drills.extend(r.chance(SLOW_READER_PERCENT).then_some(Drill::SlowReader));
+        if let Some(drill) = options.planted.and_then(Drill::of_mutant) {
+            drills = vec![drill];
+        }
+        drills.retain(|drill| drill.fits(options));
+        drills
+    }
+}
+
+impl World {
+    /// Runs once all servers have converged. Returns false on a violation.
+    pub(crate) fn run_drills(&mut self) -> bool {
+        let r = &mut Random::new(self.options.seed, "drills");
+        for drill in Drill::draw(r, &self.options) {
+            if !self.all_serve() || self.check.violation.is_some() {
+                break;
+            }
+            self.trace.note(self.now, Actor::World, "drill", &[], || format!("{drill:?}"));
+            match drill {
+                // An election would first have to detect the dead connection.
+                Drill::LeaderKilled | Drill::LeaderVanishes | Drill::LeaderIsolated | Drill::FollowerRefused
+                    if self.net.has_dead_election_link() => {}
+                Drill::LeaderKilled | Drill::LeaderVanishes | Drill::LeaderIsolated => self.drill_failover(r, drill),
+                Drill::Partition => self.drill_partition(r),
+                Drill::DeadClient => self.drill_dead_client(),
+                Drill::FollowerRefused => self.drill_refused_follower(),
+                Drill::NewAddress => self.drill_new_address(r),
+                Drill::SlowReader => self.drill_slow_reader(r),
+            }
+            self.net.restore(self.now);
+            self.check.on_trouble();
+            let limit = self.now + self.options.recovery_ms_max() * 1000;
+            while self.run_for(POLL_US) && !(self.all_serve() && self.all_are_connected()) && self.now < limit {}
+        }
+        self.check.violation.is_none()
+    }
+
+    /// Returns false on a violation.
+    fn run_for(&mut self, us: u64) -> bool {
+        self.schedule_pipes();
+        self.run_until(self.now + us)
+    }
+
+    fn all_serve(&self) -> bool {
+        self.hosts.iter().all(|host| host.running.as_ref().is_some_and(|running| is_serving(running.mode)))
+    }
+
+    fn all_are_connected(&self) -> bool {
+        self.clients.iter().all(|client| client.away || client.session.state().is_connected())
+    }
+
+    /// The connected clients, with their connections and servers.
+    fn connected_clients(&self) -> Vec<(usize, (ConnKey, usize))> {
+        let connected = self.clients.iter().enumerate().filter(|(_, client)| client.session.state().is_connected());
+        connected.filter_map(|(c, client)| Some((c, client.conn?))).collect()
+    }
+
+    fn clients_of_followers(&self) -> Vec<(usize, (ConnKey, usize))> {
+        let mut clients = self.connected_clients();
+        clients.retain(|(_, (_, server))| self.check.is_follower(*server));
+        clients
+    }
+
+    fn drill_failover(&mut self, r: &mut Random, drill: Drill) {
+        let (leader, voters) = (self.find(Target::Leader), self.options.voters);
+        if self.hosts.len() > voters && r.chance(60) {
+            self.client_goes_to(0, voters + r.index(self.hosts.len() - voters));
+            self.run_for(POLL_US);
+        }
+        let mut survivors = self.connected_clients();
+        let sessions: Vec<SessionId> = survivors.iter().map(|(c, _)| self.clients[*c].session.id()).collect();
+        for (c, _) in &survivors {
+            self.submit_mixed_requests(*c, r.draw(), r.between(1, 8));
+        }
+        survivors.retain(|(_, (_, server))| *server != leader);
+        self.run_for(r.below(5 * self.options.network_delay_us + self.options.disk_sync_us));
+        let lost_at = self.now;
+        let servers: Vec<usize> = survivors.iter().map(|(_, (_, server))| *server).collect();
+        self.lose_leader(r, drill, leader, &servers);
+        if !self.run_for(FAILOVER_US) {
+            return;
+        }
+        let leads = |h: usize| self.hosts[h].running.as_ref().is_some_and(|running| running.mode == Mode::Leader);
+        survivors.retain(|(_, (_, server))| self.options.knobs.leader_serves || !leads(*server));
+        let is_long = self.options.session_timeout_ms >= SESSION_MS_MIN;
+        survivors.retain(|(_, (_, server))| is_long || !self.options.observer_masters || *server < voters);
+        for (c, conn) in survivors {
+            let is_killed = drill == Drill::LeaderKilled;
+            self.check.count(if is_killed {
+                "clients through a calm failover"
+            } else {
+                "clients through a silent failover"
+            });
+            if !is_killed && conn.1 >= voters {
+                self.check.count("clients of observers through a silent failover");
+            }
+            if self.clients[c].conn != Some(conn) || self.clients[c].has_waited_since(lost_at) {
+                let text = format!("client {} of server {} lost its connection or a response", c + 1, conn.1 + 1);
+                self.check.fail("KeepsConnections", text);
+            }
+        }
+        if drill != Drill::LeaderKilled {
+            self.run_for(self.options.session_timeout_ms * 1000);
+            if let Some(session) = sessions.iter().find(|session| self.check.has_expired(**session)) {
+                self.check
+                    .fail("KeepsSessions", format!("session {session} has expired, and only the leader was lost"));
+            }
+        }
+        self.restart_after(leader, 0);
+    }
+
+    /// Returns when every learner has had time to notice. `servers` have clients.
+    fn lose_leader(&mut self, r: &mut Random, drill: Drill, leader: usize, servers: &[usize]) {
+        self.check.on_trouble();
+        if drill == Drill::LeaderKilled {
+            return self.crash(leader, Crash::Killed);
+        }
+        // The others must be a quorum without the late learner.
+        let is_spare = |h: &usize| self.options.voters >= 5 || *h >= self.options.voters;
+        let late = servers.iter().copied().find(is_spare).filter(|_| r.chance(70));
+        let nodes = self.hosts.len() + if drill == Drill::LeaderVanishes { self.clients.len() } else { 0 };
+        let cut = |world: &mut World, node: usize| {
+            world.net.set_cut(leader, node, true);
+            world.net.set_cut(node, leader, true);
+        };
+        (0..nodes).filter(|node| Some(*node) != late).for_each(|node| cut(self, node));
+        if let Some(late) = late {
+            self.check.count("late learners");
+            let spare_us = sync_us(&self.options) - suspicion_us(&self.options) - SILENT_FAILOVER_US;
+            self.run_for(spare_us.min(LATE_US_MAX));
+            cut(self, late);
+        }
+        if drill == Drill::LeaderVanishes {
+            self.crash(leader, Crash::Power(Loss::Nothing));
+        }
+        self.run_for(suspicion_us(&self.options) + SILENT_FAILOVER_US);
+    }
+
+    /// The cuts begin at different times, and with backoff some lose only one direction.
+    fn drill_partition(&mut self, r: &mut Random) {
+        let servers = self.hosts.len();
+        let server = if r.chance(50) { self.find(Target::Leader) } else { r.index(servers) };
+        let clients: Vec<usize> = self.connected_clients().iter().map(|(c, _)| *c).collect();
+        clients.iter().for_each(|c| self.client_goes_to(*c, server));
+        let timeout_us = self.options.session_timeout_ms * 1000;
+        self.run_for(POLL_US + r.below(timeout_us / 3));
+        let sessions: Vec<SessionId> = clients.iter().map(|c| self.clients[*c].session.id()).collect();
+        let (is_staggered, directions) =
+            (r.chance(40), *r.pick(&[[true, true], [true, true], [true, false], [false, true]]));
+        for other in (0..servers).filter(|other| *other != server) {
+            for node in clients.iter().map(|c| servers + c) {
+                self.net.set_cut(node, other, true);
+                self.net.set_cut(other, node, true);
+            }
+            self.net.set_cut(server, other, directions[0]);
+            self.net.set_cut(other, server, directions[1]);
+            if is_staggered {
+                self.run_for(r.below(sync_us(&self.options) / 4));
+            }
+        }
+        let limit = self.now + 2 * timeout_us + self.check.lease_wait().0 as u64 * 1000 + FAILOVER_US;
+        let is_open = |world: &World| sessions.iter().any(|session| world.check.model.sessions.contains_key(session));
+        while is_open(self) && self.now < limit && self.run_for(POLL_US) {}
+    }
+
+    fn drill_dead_client(&mut self) {
+        let is_global = |c: usize| !self.check.is_local(self.clients[c].session.id());
+        let Some((c, (_, server))) = self.clients_of_followers().into_iter().find(|(c, _)| is_global(*c)) else {
+            return;
+        };
+        let (session, timeout_us) = (self.clients[c].session.id(), self.options.session_timeout_ms * 1000);
+        let (leaders, died_at) = (self.check.counts.leaders, self.now);
+        let limit = died_at + 2 * timeout_us + self.check.lease_wait().0 as u64 * 1000 + 4000 * self.options.tick_ms;
+        self.client_vanishes(c, false);
+        while self.run_for(timeout_us * 2 / 5) && !self.check.has_expired(session) && self.now < limit {
+            self.reset_link_to_leader(server);
+        }
+        // A new leader gives every session its full timeout.
+        if self.check.counts.leaders == leaders {
+            self.check.count("dead clients behind a flapping link");
+            self.check.check_session_closed(c, session);
+        }
+    }
+
+    fn drill_refused_follower(&mut self) {
+        let Some((c, conn)) = self.clients_of_followers().first().copied() else { return };
+        self.refuse(conn.1, self.find(Target::Leader));
+        if self.run_for(REFUSED_US_MAX) && self.clients[c].conn == Some(conn) {
+            let text = format!("server {} holds client {}, although its live leader refuses it", conn.1 + 1, c + 1);
+            self.check.fail("HoldBounded", text);
+        }
+    }
+
+    fn drill_new_address(&mut self, r: &mut Random) {
+        let h = r.index(self.hosts.len());
+        self.check.on_trouble();
+        self.change_address(h);
+        let limit = self.now + self.options.recovery_ms_max() * 1000;
+        // Every link has timed out by then.
+        self.run_for(sync_us(&self.options) + 2000 * self.options.tick_ms);
+        while !self.all_serve() && self.now < limit && self.run_for(POLL_US) {}
+        if !self.all_serve() {
+            self.check.fail("Liveness", format!("not all servers serve after server {} got a new address", h + 1));
+        }
+    }
+
+    /// The reader shares the first client's machine, but only its own connection is slow.
+    fn drill_slow_reader(&mut self, r: &mut Random) {
+        let (server, leaders) = (r.index(self.hosts.len()), self.check.counts.leaders);
+        let timeout_us = self.options.session_timeout_ms.clamp(2000, 4000) * 1000;
+        let Some(key) = self.accept_client(server, 0, slow_reader::GENERATION) else { return };
+        self.net.send(self.now, key, 0, Message::Bytes(slow_reader::handshake(timeout_us)));
+        self.run_for(timeout_us / 4);
+        // A leader refuses the handshake with `leaderServes=no`.
+        let Some(session) = self.session_of(key) else { return self.net.close(self.now, key, 0) };
+        let (requests, event_bytes) = slow_reader::requests(OUTBOX_BYTES_HIGH);
+        let excess = event_bytes.saturating_sub(OUTBOX_BYTES_HIGH + self.options.knobs.window_bytes) as u64;
+        let us = 2 * timeout_us + 2000 * self.options.tick_ms;
+        self.net.throttle(key, 1, excess * 1_000_000 / us);
+        self.net.send(self.now, key, 0, Message::Bytes(requests));
+        let until = self.now + us;
+        while self.now < until && self.run_for(timeout_us / 3) {
+            self.net.send(self.now, key, 0, Message::Bytes(slow_reader::ping()));
+        }
+        if self.check.counts.leaders == leaders {
+            self.check.count("slow readers");
+            if !self.check.is_connected(server, session) {
+                self.check.fail("KeepsSessions", format!("session {session} pings, and ends while it reads slowly"));
+            }
+        }
+        self.net.reset(self.now, key);
+        let limit = self.now + self.options.recovery_ms_max() * 1000;
+        while self.check.model.sessions.contains_key(&session) && self.now < limit && self.run_for(POLL_US) {}
+    }
+}
+
+fn is_serving(mode: Mode) -> bool {
+    matches!(mode, Mode::Standalone | Mode::Leader | Mode::Follower | Mode::Observer)
+}
