@@ -2,15 +2,19 @@
 
 mod peer_common;
 
-use oxkeeper_proto::election::Greeting;
+use oxkeeper_proto::election::{Greeting, Notification, PeerState};
+use oxkeeper_proto::status;
 use oxkeeper_replica::output::PeerOutput;
-use oxkeeper_types::ServerId;
+use oxkeeper_types::history::{MemberStatus, Position};
+use oxkeeper_types::{Epoch, ServerId, Zxid};
+use oxkeeper_zab::RoleChange;
 use peer_common::*;
-use std::io::Write;
-use std::net::TcpListener;
+use std::io::{Read, Write};
+use std::net::{TcpListener, TcpStream};
 use std::time::{Duration, Instant};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
+const SHORT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Member 2 of three; 1 and 3 are scripted.
 struct Between {
@@ -23,13 +27,18 @@ struct Between {
 }
 
 fn between() -> Between {
+    between_with(TIMEOUT)
+}
+
+/// `greeting_timeout` also limits the wait for a response.
+fn between_with(greeting_timeout: Duration) -> Between {
     let listen = || TcpListener::bind("127.0.0.1:0").unwrap();
     let (one, three) = (listen(), listen());
     let (one_port, three_port) = (one.local_addr().unwrap().port(), three.local_addr().unwrap().port());
     let port = free_port();
     let members = [(1, address(1, one_port)), (2, address(free_port(), port)), (3, address(3, three_port))];
     let mut options = options(2, &members);
-    options.greeting_timeout = Duration::from_secs(2);
+    options.greeting_timeout = greeting_timeout;
     options.election_connect_timeout = CONNECT_TIMEOUT;
     Between { member: Member::start(options), port, one, three, one_port, three_port }
 }
@@ -247,7 +256,7 @@ fn garbage_closes_only_its_own_connection() {
 
 #[test]
 fn silent_connection_is_closed_without_blocking_other_peers() {
-    let mut t = between();
+    let mut t = between_with(SHORT_TIMEOUT);
     let mut silent: Vec<_> = (0..80).map(|_| dial(t.port)).collect();
     let mut three = dial(t.port);
     three.write_all(&greeting(3, t.three_port)).unwrap();
@@ -258,6 +267,93 @@ fn silent_connection_is_closed_without_blocking_other_peers() {
     // After its greeting a peer may stay silent for longer.
     three.write_all(&frame(&vote(3, 5))).unwrap();
     assert_eq!(t.member.wait_vote(), (3, vote(3, 5)));
+}
+
+#[test]
+fn an_unresponsive_connection_to_a_smaller_id_is_probed_and_redialled() {
+    let mut t = between_with(SHORT_TIMEOUT);
+    notify(&mut t.member, 1, 7);
+    let mut dead = accept(&t.one);
+    read_greeting(&mut dead);
+    assert_eq!(read_vote(&mut dead), vote(2, 7));
+    let probe = read_vote(&mut dead);
+    assert_eq!((probe.state, probe.round, probe.zxid), (PeerState::Looking, 0, Zxid::NONE));
+    assert!(is_closed(&mut dead));
+    t.member.wait_link(1, false);
+    let mut new = accept(&t.one);
+    assert_eq!(read_greeting(&mut new).0, 2);
+    assert_eq!(read_vote(&mut new), vote(2, 7));
+}
+
+#[test]
+fn an_unresponsive_connection_from_a_larger_id_is_replaced_through_a_greeting() {
+    let mut t = between_with(SHORT_TIMEOUT);
+    let mut dead = dial(t.port);
+    dead.write_all(&greeting(3, t.three_port)).unwrap();
+    t.member.wait_link(3, true);
+    t.member.peers.carry_out(&mut vec![PeerOutput::Ask { to: ServerId(3), notification: vote(2, 7) }], &[]);
+    t.member.wait_link(3, false);
+    assert_eq!(read_greeting(&mut accept(&t.three)).0, 2);
+}
+
+#[test]
+fn an_unresponsive_peer_that_reports_a_status_is_probed_with_a_status_request() {
+    let mut t = between_with(SHORT_TIMEOUT);
+    let mut three = dial(t.port);
+    three.write_all(&[greeting(3, t.three_port), frame_in_epoch(&vote(3, 7), 1)].concat()).unwrap();
+    t.member.wait_vote();
+    notify(&mut t.member, 3, 7);
+    assert_eq!(read_vote(&mut three), vote(2, 7));
+    assert!(status::read_frame(&read_body(&mut three)).is_some_and(|(_, wants_response)| wants_response));
+    assert!(is_closed(&mut three));
+}
+
+#[test]
+fn a_connection_that_awaits_no_response_stays_open() {
+    let mut t = between_with(SHORT_TIMEOUT);
+    let mut three = dial(t.port);
+    three.write_all(&greeting(3, t.three_port)).unwrap();
+    t.member.wait_link(3, true);
+    let following = Notification { state: PeerState::Following, ..vote(1, 7) };
+    t.member.peers.carry_out(&mut vec![PeerOutput::Notify { to: ServerId(3), notification: following.clone() }], &[]);
+    assert_eq!(read_vote(&mut three), following);
+    // The deadline of a later connection serves as the clock.
+    notify(&mut t.member, 1, 7);
+    t.member.wait_link(1, true);
+    t.member.wait_link(1, false);
+    notify(&mut t.member, 3, 8);
+    assert_eq!(read_vote(&mut three), vote(2, 8));
+}
+
+#[test]
+fn a_learner_that_missed_an_election_hears_of_the_new_leader_but_gets_no_votes() {
+    let mut t = between();
+    let role = RoleChange::Following { leader: ServerId(1), serving: true };
+    t.member.peers.carry_out(&mut vec![PeerOutput::Role { role, epoch_began: None }], &[]);
+    let mut three = dial(t.port);
+    let leading = Notification { state: PeerState::Leading, ..vote(3, 7) };
+    let bytes = [greeting(3, t.three_port), frame_in_epoch(&leading, 2), frame_in_epoch(&vote(3, 8), 2)];
+    three.write_all(&bytes.concat()).unwrap();
+    assert_eq!(t.member.wait_vote(), (3, Notification { config: None, ..leading }));
+    let (_, probe) = t.member.wait_vote();
+    assert_eq!((probe.state, probe.zxid, probe.config), (PeerState::Looking, Zxid::NONE, None));
+}
+
+/// A notification with the status of a member that has data from `epoch`.
+fn frame_in_epoch(notification: &Notification, epoch: i64) -> Vec<u8> {
+    let mut status = MemberStatus::new(3, Position { zxid: Zxid(0x1_0000_0001), digest: 0 });
+    (status.current_epoch, status.is_empty, status.is_trusted) = (Epoch(epoch), false, true);
+    let mut bytes = Vec::new();
+    status::add_to_frame(&frame(notification), &status, &mut bytes);
+    bytes
+}
+
+fn read_body(socket: &mut TcpStream) -> Vec<u8> {
+    let mut length = [0; 4];
+    socket.read_exact(&mut length).unwrap();
+    let mut body = vec![0; u32::from_be_bytes(length) as usize];
+    socket.read_exact(&mut body).unwrap();
+    body
 }
 
 #[test]

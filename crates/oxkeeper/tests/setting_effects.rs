@@ -182,7 +182,7 @@ mod sockets {
             for listener in [&election[0][0], &quorum[0][0]] {
                 assert_eq!(listener.local_addr().unwrap().as_socket().unwrap().ip().is_unspecified(), on);
             }
-            assert!(election[1..].iter().all(|sockets| sockets.iter().any(|socket| socket.keepalive().unwrap()) == on));
+            assert!(election[1..].iter().all(|sockets| sockets.iter().any(|socket| socket.keepalive().unwrap())));
             let no_delay = |sockets: &[Socket]| sockets.iter().any(|socket| socket.tcp_nodelay().unwrap());
             assert_eq!((no_delay(&quorum[1]), no_delay(&quorum[2])), (on, !on));
         }

@@ -46,10 +46,10 @@ pub(super) const ROWS: &[OptionDef] = &[
     g(
         "quorumCnxnTimeoutMs",
         int(Unit::Ms, MIN_INT, -1),
-        "Read timeout of election connections; -1 means tickTime x syncLimit.",
+        "Time for a greeting or a response on an election connection; -1 means tickTime x syncLimit.",
     ),
     g("electionPortBindRetry", int(Unit::Count, 0, 3), "Attempts to bind the election port; 0 is unlimited."),
-    g("tcpKeepAlive", flag(false), "TCP keep-alive on election connections."),
+    g("tcpKeepAlive", flag(false), "No effect: election connections always use TCP keep-alive."),
     z("quorum.cnxn.threads.size", int(Unit::Count, MIN_INT, 20), "Threads that open election connections.").jvm(),
     g("fastleader.minNotificationInterval", int(Unit::Ms, 1, 200), "Initial interval for resending votes."),
     g("fastleader.maxNotificationInterval", int(Unit::Ms, 1, 60_000), "Maximum interval for resending votes."),

@@ -14,7 +14,7 @@ use oxkeeper_tls::stream::Stage;
 use oxkeeper_tls::{Context, Stream as Secured};
 use rustix::net::{RecvFlags, SendAncillaryBuffer, SendFlags};
 use simulated::Simulated;
-use socket2::{Domain, Protocol, SockRef, Socket, Type};
+use socket2::{Domain, Protocol, SockRef, Socket, TcpKeepalive, Type};
 use std::io::{self, ErrorKind, IoSlice, Read, Write};
 use std::net::{IpAddr, Shutdown, SocketAddr};
 use std::sync::Arc;
@@ -146,6 +146,23 @@ impl TcpStream {
             Stream::Simulated(_) => Ok(()),
             Stream::Secured(secured) => SockRef::from(secured.socket()).set_keepalive(keepalive),
         }
+    }
+    /// Has the kernel fail the connection once the peer's host has acknowledged nothing for about `limit`. An idle connection
+    /// is probed with keep-alives, in whole seconds. Only Linux also limits retransmissions; a simulated machine does neither.
+    pub fn set_silence_limit(&self, limit: Duration) -> io::Result<()> {
+        /// The kernel's limit for the keep-alive timers.
+        const SECONDS_MAX: u64 = 32_767;
+        const PROBES: u32 = 4;
+        let socket = match &self.0 {
+            Stream::Real(socket) => SockRef::from(socket),
+            Stream::Simulated(_) => return Ok(()),
+            Stream::Secured(secured) => SockRef::from(secured.socket()),
+        };
+        let whole = |time: Duration| Duration::from_secs(time.as_secs().clamp(1, SECONDS_MAX));
+        #[cfg(target_os = "linux")]
+        socket.set_tcp_user_timeout(Some(limit.min(Duration::from_secs(SECONDS_MAX))))?;
+        let (idle, interval) = (whole(limit / 2), whole(limit / 2 / PROBES));
+        socket.set_tcp_keepalive(&TcpKeepalive::new().with_time(idle).with_interval(interval).with_retries(PROBES))
     }
 
     /// Blocks until data or the end of the stream arrives, without consuming it.

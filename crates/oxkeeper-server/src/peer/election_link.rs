@@ -35,7 +35,7 @@ pub struct ElectionLink {
     pub socket: TcpStream,
     pub address: SocketAddr,
     pub stage: Stage,
-    /// The deadline for the current stage.
+    /// The deadline for the current stage. An open connection has one while it waits for a response.
     pub deadline: Option<Instant>,
     /// When it was created. The oldest unidentified connection is evicted first.
     pub since: Instant,
@@ -45,6 +45,12 @@ pub struct ElectionLink {
     pub(super) statuses: Vec<Option<MemberStatus>>,
     /// The last status sent without a notification, and whether any such status requested a response.
     pub(super) exchange: Option<(MemberStatus, bool)>,
+    /// The notification that waits for a response, until a probe has followed it.
+    pub(super) unprobed: Option<Notification>,
+    /// The peer has sent a status, so it responds to a request for one.
+    pub(super) reports_status: bool,
+    /// The peer has stopped responding without closing the connection.
+    pub(super) is_timed_out: bool,
 }
 
 /// The result of one turn of reading.
@@ -62,8 +68,20 @@ pub struct Heard {
 
 impl ElectionLink {
     pub fn new(socket: TcpStream, address: SocketAddr, stage: Stage, deadline: Option<Instant>) -> ElectionLink {
-        let (since, input, unsent) = (Instant::now(), Vec::new(), Vec::new());
-        ElectionLink { socket, address, stage, deadline, since, input, unsent, statuses: Vec::new(), exchange: None }
+        ElectionLink {
+            socket,
+            address,
+            stage,
+            deadline,
+            since: Instant::now(),
+            input: Vec::new(),
+            unsent: Vec::new(),
+            statuses: Vec::new(),
+            exchange: None,
+            unprobed: None,
+            reports_status: false,
+            is_timed_out: false,
+        }
     }
 
     /// The result of the dial, including any TLS handshake; `None` while it is in progress.
@@ -92,6 +110,9 @@ impl ElectionLink {
             match (&self.socket).read(&mut chunk) {
                 Ok(0) => received.end = Some("closed by the peer".into()),
                 Ok(n) => {
+                    if matches!(self.stage, Stage::Open(_)) {
+                        self.deadline = None;
+                    }
                     self.input.extend_from_slice(&chunk[..n]);
                     if let Err(why) = self.decode(&mut received) {
                         received.end = Some(why);
@@ -102,7 +123,10 @@ impl ElectionLink {
                     break;
                 }
                 Err(error) if error.kind() == ErrorKind::Interrupted => {}
-                Err(error) => received.end = Some(format!("read failed: {error}")),
+                Err(error) => {
+                    self.is_timed_out = is_timeout(&error);
+                    received.end = Some(format!("read failed: {error}"));
+                }
             }
             if received.end.is_some() {
                 received.more = false;
@@ -194,8 +218,14 @@ impl ElectionLink {
             }
         };
         self.unsent.drain(..sent);
+        self.is_timed_out |= result.as_ref().is_err_and(is_timeout);
         result
     }
+}
+
+/// When the kernel gives up on a connection, it reports the last ICMP error if there was one.
+fn is_timeout(error: &io::Error) -> bool {
+    matches!(error.kind(), ErrorKind::TimedOut | ErrorKind::HostUnreachable | ErrorKind::NetworkUnreachable)
 }
 
 #[cfg(test)]

@@ -7,6 +7,7 @@
 //!
 //! Runs on [`super::poll_thread`], and does not interpret votes.
 
+mod liveness;
 mod statuses;
 
 use super::address::{Place, Resolved, list};
@@ -17,6 +18,7 @@ use super::lost_txns;
 use super::shared::PeerShared;
 use crate::shared::core_queue::{CoreEvent, to_core};
 use crate::util::lock::lock;
+use liveness::put_notification;
 use oxkeeper_machine::net::{Registry, TcpStream};
 use oxkeeper_machine::sync::Arc;
 use oxkeeper_machine::time::{Duration, Instant};
@@ -25,7 +27,6 @@ use oxkeeper_types::ServerId;
 use oxkeeper_types::limits::{ELECTION_HANDSHAKES_MAX, ELECTION_STRANGERS_MAX};
 use oxkeeper_zab::Input;
 use slab::Slab;
-use statuses::with_status;
 use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
@@ -120,7 +121,7 @@ impl Mesh {
         let peer = self.peers.entry(to).or_default();
         match peer.link {
             Some(slot) if peer.queued.is_none() && self.links[slot].is_flushed() => {
-                self.links[slot].put(&with_status(&self.shared, to, frame));
+                put_notification(&self.shared, &mut self.links[slot], to, frame);
                 self.flush(registry, slot);
             }
             Some(_) => {}
@@ -263,14 +264,6 @@ impl Mesh {
         }
     }
 
-    fn tune(&self, slot: usize) {
-        let socket = &self.links[slot].socket;
-        let tuned = socket.set_nodelay(true).and_then(|()| socket.set_keepalive(self.shared.options.keep_alive));
-        if let Err(error) = tuned {
-            tracing::debug!("socket options of {}: {error}", self.links[slot].address);
-        }
-    }
-
     /// Sends the peer's queued message.
     fn flush(&mut self, registry: &Registry, slot: usize) {
         let Some(link) = self.links.get_mut(slot) else { return };
@@ -283,7 +276,7 @@ impl Mesh {
                 Ok(()) => match peer.queued.take() {
                     None => break Ok(()),
                     Some(frame) => {
-                        link.put(&with_status(&self.shared, server, &frame));
+                        put_notification(&self.shared, link, server, &frame);
                         peer.sent = Some(frame);
                     }
                 },
@@ -496,7 +489,7 @@ impl Mesh {
 
     /// Closes a link that ended unexpectedly, and logs the reason.
     fn close(&mut self, registry: &Registry, slot: usize, why: &str) {
-        let (stage, address) = (self.links[slot].stage, self.links[slot].address);
+        let ElectionLink { stage, address, is_timed_out, .. } = self.links[slot];
         self.forget(registry, slot);
         match stage {
             Stage::Dialling(server) => self.dial_failed(slot, server, &format!("{address}: {why}")),
@@ -509,8 +502,15 @@ impl Mesh {
                 }
                 peer.link = None;
                 lock(&self.shared.gate).forget(server);
+                let text = format!("closed the election connection with server {} at {address}: {why}", server.0);
+                if is_timed_out {
+                    // The peer may never notice, so redial until a new connection has replaced its end too.
+                    peer.queued = peer.queued.take().or_else(|| peer.sent.clone());
+                    tracing::warn!("{text}. Reconnecting; if this repeats, check that server and the network");
+                } else {
+                    tracing::info!("{text}");
+                }
                 let waits = peer.queued.is_some();
-                tracing::info!("closed the election connection with server {} at {address}: {why}", server.0);
                 self.out.push(to_core(Input::ElectionLink { peer: server, up: false }));
                 if !self.is_member(server) {
                     self.peers.remove(&server);
@@ -551,9 +551,7 @@ impl Mesh {
         let due = |at: Option<Instant>| at.is_some_and(|at| at <= now);
         let late: Vec<usize> = self.links.iter().filter(|(_, l)| due(l.deadline)).map(|(slot, _)| slot).collect();
         for slot in late {
-            if self.links.contains(slot) {
-                self.close(registry, slot, "handshake timed out");
-            }
+            self.on_deadline(registry, slot, now);
         }
         let ids: Vec<ServerId> = self.peers.keys().copied().collect();
         for server in ids {

@@ -23,6 +23,7 @@ impl Mesh {
     pub(super) fn on_messages(&mut self, registry: &Registry, slot: usize, from: ServerId, votes: Vec<Notification>) {
         let link = &mut self.links[slot];
         let (statuses, exchange) = (std::mem::take(&mut link.statuses), link.exchange.take());
+        link.reports_status |= exchange.is_some() || statuses.iter().any(Option::is_some);
         let mut responds = exchange.as_ref().is_some_and(|(_, wants_response)| *wants_response);
         let with_votes = votes.into_iter().map(Some).zip(statuses);
         let mut verdict = Verdict::Admit;
