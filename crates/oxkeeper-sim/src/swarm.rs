@@ -161,7 +161,7 @@ impl RunOptions {
             planted: None,
         };
         if Random::new(seed, "long syncLimit").chance(15) {
-            options.sync_limit = 10;
+            (options.init_limit, options.sync_limit) = (10, 10);
         }
         // Drawn in ticks.
         options.session_timeout_ms *= options.tick_ms;

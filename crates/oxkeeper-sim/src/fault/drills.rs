@@ -31,6 +31,9 @@ const REFUSED_US_MAX: u64 = 900_000;
 /// The share of the runs with a slow reader, which costs megabytes of copying.
 const SLOW_READER_PERCENT: u64 = 10;
 const PARTITION_PERCENT: u64 = 60;
+/// The `commitLogCount` that avoids a snapshot after a failover, without load and with it.
+const IDLE_WINDOW_MIN: usize = 20;
+const LOADED_WINDOW_MIN: usize = 100;
 const POLL_US: u64 = 200_000;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -68,7 +71,7 @@ impl Drill {
         let has_spare_voter = options.voters >= 3 && !options.weighted && options.members == Members::Same;
         // A faulty leader may still be waiting for the next dial.
         let is_stable = has_spare_voter && !Others::of(options).liars && options.counter_max().is_none();
-        let sends_diffs = options.commit_log_count >= 100 && !options.knobs.force_snapshot_sync;
+        let sends_diffs = options.commit_log_count >= IDLE_WINDOW_MIN;
         let holds = is_stable && !options.knobs.force_snapshot_sync && crate::settings::all_keep_connections(options);
         let timeout_ms = options.session_timeout_ms;
         match self {
@@ -99,8 +102,7 @@ impl Drill {
 
     /// A failover where the settings allow one, and often one of the other drills.
     fn draw(r: &mut Random, options: &RunOptions) -> Vec<Drill> {
-        let failover =
-            *r.pick(&[Drill::LeaderKilled, Drill::LeaderVanishes, Drill::LeaderVanishes, Drill::LeaderIsolated]);
+        let failover = *r.pick(&[Drill::LeaderVanishes, Drill::LeaderVanishes, Drill::LeaderIsolated]);
         let mut drills = vec![if failover.fits(options) { failover } else { Drill::LeaderKilled }];
         drills.extend([Drill::DeadClient, Drill::FollowerRefused, Drill::NewAddress].get(r.index(5)));
         drills.extend(r.chance(PARTITION_PERCENT).then_some(Drill::Partition));
@@ -169,14 +171,15 @@ impl World {
 
     fn drill_failover(&mut self, r: &mut Random, drill: Drill) {
         let (leader, voters) = (self.find(Target::Leader), self.options.voters);
-        if self.hosts.len() > voters && r.chance(60) {
+        if self.hosts.len() > voters && r.chance(80) {
             self.client_goes_to(0, voters + r.index(self.hosts.len() - voters));
             self.run_for(POLL_US);
         }
         let mut survivors = self.connected_clients();
         let sessions: Vec<SessionId> = survivors.iter().map(|(c, _)| self.clients[*c].session.id()).collect();
         for (c, _) in &survivors {
-            self.submit_mixed_requests(*c, r.draw(), r.between(1, 8));
+            let is_loaded = self.options.commit_log_count >= LOADED_WINDOW_MIN;
+            self.submit_mixed_requests(*c, r.draw(), if is_loaded { r.between(1, 8) } else { 0 });
         }
         survivors.retain(|(_, (_, server))| *server != leader);
         self.run_for(r.below(5 * self.options.network_delay_us + self.options.disk_sync_us));
