@@ -3,12 +3,16 @@
 mod cluster;
 #[path = "ensemble/failover.rs"]
 mod failover;
+#[path = "ensemble/leases.rs"]
+mod leases;
 #[path = "ensemble/local_sessions.rs"]
 mod local_sessions;
 #[path = "ensemble/reads.rs"]
 mod reads;
 #[path = "ensemble/reconfiguration.rs"]
 mod reconfiguration;
+#[path = "ensemble/resumption.rs"]
+mod resumption;
 #[path = "ensemble/transfer.rs"]
 mod transfer;
 
@@ -404,7 +408,8 @@ fn a_new_leader_gives_each_session_its_full_timeout() {
     let is_there = |c: &Cluster| c.servers[&there].state.tree.node("/silent").is_some();
     pass(&mut c, 9000);
     assert!(is_there(&c), "its time has begun anew");
-    pass(&mut c, 3000);
+    // The old leader does not return, so its lease of 6 s has to end first.
+    pass(&mut c, 3000 + 6375);
     assert!(!is_there(&c), "and ends");
 }
 

@@ -1,5 +1,5 @@
-//! Servers in one thread, with ordered links, instant disks and a clock that advances when they are idle. The only
-//! fault is a stopped server; the simulator covers the rest.
+//! Servers in one thread, with ordered links, instant disks and a clock that advances when they are idle. The
+//! faults are stopped servers, lost packets and stalled disks; the simulator covers the rest.
 
 use bytes::Bytes;
 use oxkeeper_proto::client::{ConnectRequest, ConnectResponse, ReplyHeader};
@@ -8,7 +8,6 @@ use oxkeeper_proto::jute::{Reader, Writer};
 use oxkeeper_proto::quorum::{LEARNER_PROTOCOL, LearnerInfo, Packet};
 use oxkeeper_replica::pipeline::route::{Route, route};
 use oxkeeper_replica::state::Caller;
-use oxkeeper_replica::transfer::is_transfer_packet;
 use oxkeeper_replica::{
     Control, Effects, Input, Mode, Now, Options, PeerOutput, Replica, Setup, Signals, State, Submitted, WatchTable,
 };
@@ -83,12 +82,18 @@ pub struct Cluster {
     pub behind: Option<i64>,
     /// Links that a server has closed.
     pub links_closed: usize,
-    /// Servers that send ZooKeeper's protocol version, without capability flags.
+    /// Servers that neither send nor see capability flags, like ZooKeeper.
     pub legacy: Vec<i64>,
     /// A server that accepts connections and processes nothing.
     pub frozen: Option<i64>,
     /// A server that receives nothing from its peers.
     pub isolated: Option<i64>,
+    /// Pairs of servers between which everything is lost, including the end of a connection.
+    pub partitioned: Vec<(i64, i64)>,
+    /// Pairs of servers whose quorum connections are refused.
+    pub refused: Vec<(i64, i64)>,
+    /// While `Some`, it collects the disks' completions.
+    stalled: Option<Vec<(i64, Event)>>,
 }
 
 pub fn ensemble(voters: i64, observers: i64) -> Ensemble {
@@ -123,6 +128,9 @@ impl Cluster {
             legacy: Vec::new(),
             frozen: None,
             isolated: None,
+            partitioned: Vec::new(),
+            refused: Vec::new(),
+            stalled: None,
         }
     }
 
@@ -199,8 +207,24 @@ impl Cluster {
         self.events.push_back((at, Event::Input(Input::Peer(ZabInput::LinkClosed { link }))));
     }
 
+    /// Silently separates two groups of servers.
+    pub fn partition(&mut self, some: &[i64], others: &[i64]) {
+        self.partitioned.extend(some.iter().flat_map(|a| others.iter().flat_map(move |b| [(*a, *b), (*b, *a)])));
+    }
+
+    pub fn stall_disks(&mut self) {
+        self.stalled = Some(Vec::new());
+    }
+
+    pub fn resume_disks(&mut self) {
+        self.events.extend(self.stalled.take().expect("the disks are stalled"));
+    }
+
     fn break_link(&mut self, link: LinkId) {
         if let Some((other, there)) = self.links.remove(&link) {
+            if self.partitioned.contains(&(self.owners[&link], other)) {
+                return;
+            }
             self.links.remove(&there);
             let closed = Input::Peer(ZabInput::LinkClosed { link: there });
             self.events.push_back((other, Event::Input(closed)));
@@ -246,6 +270,9 @@ impl Cluster {
     fn deliver(&mut self, id: i64, event: Event) {
         if !self.servers.get(&id).is_some_and(|s| s.up) {
             return;
+        }
+        if let (Event::Input(Input::Persisted(_)), Some(stalled)) = (&event, &mut self.stalled) {
+            return stalled.push((id, event));
         }
         match event {
             Event::Input(input) => {
@@ -367,7 +394,18 @@ impl Cluster {
 
     fn peer(&mut self, id: i64, output: PeerOutput) {
         let me = ServerId(id);
+        let recipient = match &output {
+            PeerOutput::Notify { to, .. } | PeerOutput::Ask { to, .. } | PeerOutput::DialLeader { leader: to } => {
+                Some(to.0)
+            }
+            PeerOutput::Send { link, .. } => self.links.get(link).map(|(other, _)| *other),
+            _ => None,
+        };
         match output {
+            _ if recipient.is_some_and(|to| self.partitioned.contains(&(id, to))) => {}
+            PeerOutput::DialLeader { leader } if self.refused.contains(&(id, leader.0)) => {
+                // The I/O layer is still retrying.
+            }
             PeerOutput::Notify { to, notification } | PeerOutput::Ask { to, notification } => {
                 let input = Input::Peer(ZabInput::Notification { from: me, notification });
                 self.events.push_back((to.0, Event::Input(input)));
@@ -390,12 +428,11 @@ impl Cluster {
             PeerOutput::Send { link, mut packet } => {
                 if let Packet::FollowerInfo { info: LearnerInfo { protocol_version, .. }, .. }
                 | Packet::LeaderInfo { protocol_version, .. } = &mut packet
-                    && self.legacy.contains(&id)
+                    && (self.legacy.contains(&id) || recipient.is_some_and(|to| self.legacy.contains(&to)))
                 {
                     *protocol_version = LEARNER_PROTOCOL;
                 }
-                let is_withheld = self.legacy.contains(&id) && is_transfer_packet(&packet);
-                if let Some((other, there)) = self.links.get(&link).filter(|_| !is_withheld) {
+                if let Some((other, there)) = self.links.get(&link) {
                     self.sent.push((id, *other, packet.clone()));
                     if matches!(packet, Packet::Commit { .. } | Packet::Inform { .. }) {
                         self.told.push(*other);
