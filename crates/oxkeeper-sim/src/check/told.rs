@@ -8,9 +8,9 @@ use crate::clock::Clock;
 use std::collections::VecDeque;
 
 /// The largest ratio of two clock rates, in percent.
-const RATE_RATIO_MAX: i64 = 105;
+const RATE_RATIO_MAX: i64 = 106;
 /// Data must reach the client within this fraction of its timeout after the last answered request reached the server.
-const DELAY_DIVISOR: u64 = 4;
+const DELAY_DIVISOR: u64 = 5;
 
 /// What one client has heard from its servers. Times are simulated microseconds.
 #[derive(Default)]
@@ -121,7 +121,7 @@ mod tests {
     fn late_data_excuses_only_a_client_that_it_has_kept_connected() {
         let mut contact = Contact::default();
         exchange(&mut contact, 0, 700);
-        assert!(contact.is_timely(1099) && !contact.is_timely(1100) && contact.is_connected(1499));
+        assert!(contact.is_timely(1039) && !contact.is_timely(1040) && contact.is_connected(1499));
         exchange(&mut contact, 1000, 1000);
         assert!(!contact.is_excused(1000));
         exchange(&mut contact, 1000, 1700);
