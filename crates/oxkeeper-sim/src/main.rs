@@ -267,7 +267,7 @@ fn run_mutants(arguments: &Arguments) -> ExitCode {
 fn find(bug: Mutant, arguments: &Arguments) -> Option<(String, String)> {
     let program = std::env::current_exe().expect("the executable has a path");
     let seeds = arguments.start..arguments.start + arguments.seeds;
-    std::iter::once(bug.seed()).chain(seeds.filter(|seed| *seed != bug.seed())).find_map(|seed| {
+    bug.candidates(seeds).find_map(|seed| {
         let number = seed.to_string();
         let mut command = Command::new(&program);
         command.args(["--worker", "--seeds", "1", "--jobs", "1", "--start", &number, "--mutant", bug.name()]);

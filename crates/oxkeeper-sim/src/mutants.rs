@@ -2,6 +2,9 @@
 //!
 //! They are injected in the simulator, at a server's disk, links and settings, so that production code contains none of them.
 
+use crate::fault::can_find;
+use crate::swarm::RunOptions;
+use crate::workload::Locks;
 use bytes::Bytes;
 use oxkeeper_proto::txn::{Txn, TxnEntry};
 use oxkeeper_types::persist::{Persist, Persisted};
@@ -89,20 +92,29 @@ mutants! {
     AcksBackwards = "acks-backwards", "of several transactions that are logged at once the last one is acknowledged first", "", 28;
     LiarKept = "liar-kept", "a link over which the protocol was broken stays open", "", 2;
     MessagesOvertake = "messages-overtake", "every hundredth packet of a link overtakes the one before it", "", 6;
-    LeaderOutlastsLease = "leader-outlasts-lease", "one voter leads without a quorum for longer than its successors wait", "", 1;
-    LearnerWithoutLease = "learner-without-lease", "learners serve without a lease", "", 1;
-    ReadOvertakesWrite = "read-overtakes-write", "a resumed session is served before its earlier writes are applied", "", 1;
-    LateProbeDropped = "late-probe-dropped", "a learner ignores the notifications of a later epoch until its role ends", "", 1;
+    LeaderOutlastsLease = "leader-outlasts-lease", "one voter leads without a quorum for longer than its successors wait", "", 76;
+    LearnerWithoutLease = "learner-without-lease", "learners serve without a lease", "", 12;
+    ReadOvertakesWrite = "read-overtakes-write", "a resumed session is served before its earlier writes are applied", "", 11;
+    LateProbeDropped = "late-probe-dropped", "a learner ignores the notifications of a later epoch until its role ends", "", 67;
     SlowReaderUnheard = "slow-reader-unheard", "pings do not count while the server cannot send to a client", "", 1;
     ClaimRenews = "claim-renews", "a claim after a hold counts as session activity", "", 1;
-    DeadElectionLinkKept = "dead-election-link-kept", "an election connection that has died silently is never replaced", "", 1;
-    ObserverDialHangs = "observer-dial-hangs", "an observer's first dial after losing its master waits for initLimit", "", 1;
-    RefusalIgnored = "refusal-ignored", "a server holds its clients although its live leader refuses it", "", 1;
+    DeadElectionLinkKept = "dead-election-link-kept", "an election connection that has died silently is never replaced", "", 3;
+    ObserverDialHangs = "observer-dial-hangs", "an observer's first dial after losing its master waits for initLimit", "", 111;
+    RefusalIgnored = "refusal-ignored", "a server holds its clients although its live leader refuses it", "", 15;
 }
 
 impl Mutant {
     pub fn of_name(name: &str) -> Option<Mutant> {
         Mutant::ALL.iter().copied().find(|bug| bug.name() == name)
+    }
+
+    /// The seeds that are worth trying, the recorded one first. Many runs have no lock, or lack the settings for a drill.
+    pub fn candidates(self, seeds: impl Iterator<Item = u64>) -> impl Iterator<Item = u64> {
+        let fits = move |seed: &u64| {
+            let options = RunOptions { planted: Some(self), ..RunOptions::plain(*seed) };
+            (options.locks != Locks::None || !self.name().starts_with("lock-")) && can_find(self, &options)
+        };
+        std::iter::once(self.seed()).chain(seeds.filter(move |seed| *seed != self.seed())).filter(fits)
     }
 
     /// Alters a batch of disk requests. Returns forged confirmations for those that it drops.

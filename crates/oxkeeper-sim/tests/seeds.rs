@@ -98,7 +98,7 @@ fn planted_bugs_are_found() {
         (Mutant::LearnerWithoutLease, "ToldBeforeExpiry"),
         (Mutant::ReadOvertakesWrite, "OvertakenWrite"),
     ] {
-        let mut runs = std::iter::once(bug.seed()).chain(1..=SEARCH_SEEDS_MAX).map(RunOptions::plain);
+        let mut runs = bug.candidates(1..=SEARCH_SEEDS_MAX).map(RunOptions::plain);
         let options = runs.find(|options| planted(bug, options.clone()) == Some(rule));
         let options = options.unwrap_or_else(|| panic!("no seed finds {} by {rule}", bug.name()));
         assert_eq!(run(&options, false).violation, None, "{options}");

@@ -87,7 +87,7 @@ impl Drill {
         }
     }
 
-    /// The drills that find a mutant.
+    /// The drill that finds a mutant.
     fn of_mutant(mutant: Mutant) -> Option<Drill> {
         Some(match mutant {
             Mutant::LateProbeDropped | Mutant::ObserverDialHangs => Drill::LeaderVanishes,
@@ -113,6 +113,16 @@ impl Drill {
         drills.retain(|drill| drill.fits(options));
         drills
     }
+}
+
+/// False if only a drill finds the mutant, and this run cannot have it.
+pub(crate) fn can_find(mutant: Mutant, options: &RunOptions) -> bool {
+    let has_learners = match mutant {
+        Mutant::ObserverDialHangs => options.observers > 0,
+        Mutant::LateProbeDropped => options.observers > 0 || options.voters >= 5,
+        _ => true,
+    };
+    has_learners && Drill::of_mutant(mutant).is_none_or(|drill| drill.fits(options))
 }
 
 impl World {

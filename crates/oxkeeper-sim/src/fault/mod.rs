@@ -17,6 +17,7 @@ mod transfer;
 mod transport;
 
 pub use draw::{leaves_half, plan, times_are_kept};
+pub(crate) use drills::can_find;
 pub use left_dead::LeftDead;
 pub use machine::{is_slow, is_snapshot};
 pub use peers::SnapshotAbort;
