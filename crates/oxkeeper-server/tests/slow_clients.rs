@@ -130,7 +130,7 @@ fn a_client_that_cannot_send_keeps_its_session_while_it_reads() {
 #[test]
 fn reading_does_not_keep_the_session_of_a_silent_client() {
     let server = TestServer::start(CONFIG);
-    let mut flooded = Flooded::new(&server, server.socket(), 1000, 120);
+    let mut flooded = Flooded::new(&server, server.socket(), SHORT_MS, 120);
     read_slowly(&server, &flooded.slow.socket);
     assert!(!flooded.has_session());
 }

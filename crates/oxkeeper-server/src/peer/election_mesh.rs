@@ -510,7 +510,7 @@ impl Mesh {
                 } else {
                     tracing::info!("{text}");
                 }
-                let waits = peer.queued.is_some();
+                let waits = peer.queued.is_some() || is_timed_out;
                 self.out.push(to_core(Input::ElectionLink { peer: server, up: false }));
                 if !self.is_member(server) {
                     self.peers.remove(&server);
