@@ -22,7 +22,7 @@ const FAILOVER_US: u64 = 2_500_000;
 const KILL_SESSION_MS_MIN: u64 = 2000;
 /// An election takes longer if the leader is silent, and an observer first waits for its master.
 const SESSION_MS_MIN: u64 = 4000;
-/// What must remain of `syncLimit` when learners suspect a silent leader: a second probe and an election.
+/// What must remain of `syncLimit` and of a client's patience when learners suspect a silent leader: a second probe and an election.
 const SILENT_FAILOVER_US: u64 = 1_500_000;
 /// The longest time for which one learner hears the leader after the others.
 const LATE_US_MAX: u64 = 1_500_000;
@@ -60,6 +60,11 @@ fn sync_us(options: &RunOptions) -> u64 {
     options.tick_ms * 1000 * u64::from(options.sync_limit)
 }
 
+/// How long a client waits for a response.
+fn patience_us(options: &RunOptions) -> u64 {
+    options.session_timeout_ms * 1000 * 2 / 3
+}
+
 /// When learners probe the voters about a silent leader.
 fn suspicion_us(options: &RunOptions) -> u64 {
     (sync_us(options) / 4).max(options.tick_ms * 1250).max(1_000_000)
@@ -77,7 +82,7 @@ impl Drill {
         match self {
             Drill::LeaderKilled => holds && sends_diffs && timeout_ms >= KILL_SESSION_MS_MIN,
             Drill::LeaderVanishes | Drill::LeaderIsolated => {
-                let has_time = sync_us(options) >= suspicion_us(options) + SILENT_FAILOVER_US;
+                let has_time = sync_us(options).min(patience_us(options)) >= suspicion_us(options) + SILENT_FAILOVER_US;
                 holds && sends_diffs && has_time && timeout_ms >= SESSION_MS_MIN
             }
             Drill::DeadClient => holds,
@@ -183,8 +188,10 @@ impl World {
         let (leader, voters) = (self.find(Target::Leader), self.options.voters);
         if self.hosts.len() > voters && r.chance(80) {
             self.client_goes_to(0, voters + r.index(self.hosts.len() - voters));
-            self.run_for(POLL_US);
         }
+        // Responses to pings wait behind a pending write, so a client's patience counts from this read.
+        self.connected_clients().into_iter().for_each(|(c, _)| self.submit_read(c, r));
+        self.run_for(POLL_US);
         let mut survivors = self.connected_clients();
         let sessions: Vec<SessionId> = survivors.iter().map(|(c, _)| self.clients[*c].session.id()).collect();
         for (c, _) in &survivors {
@@ -246,7 +253,9 @@ impl World {
         if let Some(late) = late {
             self.check.count("late learners");
             let spare_us = sync_us(&self.options) - suspicion_us(&self.options) - SILENT_FAILOVER_US;
-            self.run_for(spare_us.min(LATE_US_MAX));
+            // A late learner needs neither a second probe nor an election of its own.
+            let patience_us = patience_us(&self.options) - suspicion_us(&self.options) - SILENT_FAILOVER_US / 2;
+            self.run_for(spare_us.min(patience_us).min(LATE_US_MAX));
             cut(self, late);
         }
         if drill == Drill::LeaderVanishes {

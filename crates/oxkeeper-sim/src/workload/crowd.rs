@@ -69,6 +69,7 @@ impl World {
     pub(crate) fn submit_read(&mut self, c: usize, r: &mut Random) {
         let (op, request) = requests::read(r);
         self.submit(c, op, request);
+        self.flush_client(c);
     }
 
     /// While a leader is partitioned, its side mostly syncs and reads, and the other side mostly writes.
