@@ -35,7 +35,7 @@ pub const MUTANTS: &[Mutant] = &[
         name: "failover-move-not-logged",
         what: "a leader announces that it logs session moves, and does not",
         like: "417",
-        edits: &[("replica/src/ensemble.rs", "!self.failover.logs_moves()", "true")],
+        edits: &[("replica/src/ensemble/sessions.rs", "self.failover.logs_moves() && valid", "false")],
     },
     Mutant {
         name: "failover-responds-leaderless",
@@ -67,8 +67,8 @@ pub const MUTANTS: &[Mutant] = &[
         like: "",
         edits: &[(
             "replica/src/failover.rs",
-            "leader.is_none() && !leader_serves",
-            "leader.is_some() || !leader_serves",
+            "leader.is_none() && !service.options.leader_serves",
+            "leader.is_some() || !service.options.leader_serves",
         )],
     },
 ];

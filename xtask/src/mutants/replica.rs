@@ -97,7 +97,7 @@ pub const MUTANTS: &[Mutant] = &[
         name: "dead-session-revalidated",
         what: "a leader revalidates a closed session",
         like: "",
-        edits: &[("replica/src/ensemble.rs", "service.clients.sessions().open(session).is_some()", "true")],
+        edits: &[("replica/src/ensemble/sessions.rs", "service.clients.sessions().open(session).is_some()", "true")],
     },
     Mutant {
         name: "learners-sessions-not-heard",

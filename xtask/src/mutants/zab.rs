@@ -192,7 +192,7 @@ pub const MUTANTS: &[Mutant] = &[
         like: "etcd 20418",
         edits: &[(
             "zab/src/leader/broadcast.rs",
-            "self.send_pings(core, out);
+            "self.send_pings(core, None, out);
         for learner in self.learners.values_mut() {
             if let State::Broadcast(progress) = &mut learner.state {
                 progress.round_begins();
@@ -203,7 +203,7 @@ pub const MUTANTS: &[Mutant] = &[
                 progress.round_begins();
             }
         }
-        self.send_pings(core, out);",
+        self.send_pings(core, None, out);",
         )],
     },
     Mutant {
