@@ -2,6 +2,9 @@
 //!
 //! They are injected in the simulator, at a server's disk, links and settings, so that production code contains none of them.
 
+use crate::fault::can_find;
+use crate::swarm::RunOptions;
+use crate::workload::Locks;
 use bytes::Bytes;
 use oxkeeper_proto::txn::{Txn, TxnEntry};
 use oxkeeper_types::persist::{Persist, Persisted};
@@ -48,13 +51,13 @@ mutants! {
     DiffForSnapshot = "diff-for-snapshot", "a learner that needs a snapshot gets an empty DIFF", "4352", 2;
     RecoveryForgets = "recovery-forgets", "a start drops the last transaction of the log", "4685", 4;
     EmptyLogRefused = "empty-log-refused", "a log with an incomplete header fails the start", "1621, 2332", 33;
-    LongRecordRefused = "long-record-refused", "the log is read back with a smaller limit than it is written with", "pravega 477", 15;
+    LongRecordRefused = "long-record-refused", "the log is read back with a smaller limit than it is written with", "pravega 477", 2;
     WatchAfterReply = "watch-after-reply", "responses overtake earlier watch events", "etcd 15220", 1;
     EventLost = "event-lost", "every twentieth watch event is lost", "etcd 17529", 2;
     EventTwice = "event-twice", "every twentieth watch event is sent twice", "etcd 18089", 2;
     MultiEventLost = "multi-event-lost", "of several events of one transaction only the first is sent", "zookeeper-client-rust 82", 2;
     ReplyLost = "reply-lost", "every fiftieth response is lost", "", 2;
-    ServesWhileLooking = "serves-while-looking", "connections stay and are read from while there is no leader", "4712", 2;
+    ServesWhileLooking = "serves-while-looking", "connections stay and are read from while there is no leader", "4712", 1;
     SyncOvertaken = "sync-overtaken", "a leader's SYNC is sent after the COMMITs of the same step", "", 2;
     SyncAtApply = "sync-at-apply", "a leader's SYNC is sent only after it has applied what was proposed before the sync", "", 2;
     WallClockTimeouts = "wall-clock-timeouts", "timeouts are measured with the wall clock", "1366", 951;
@@ -75,11 +78,11 @@ mutants! {
     PassedEpochRefused = "passed-epoch-refused", "a standalone server refuses a log in which 0x100000000 follows 0xffffffff", "1277", 25;
     LockByName = "lock-by-name", "a contender claims a node by its name, whichever session owns it", "Curator 1018", 58;
     LockForever = "lock-forever", "a holder assumes the lock until its session is known to have ended", "Curator 980", 129;
-    LockWhileClosing = "lock-while-closing", "a holder assumes the lock until its close is acknowledged", "", 15;
+    LockWhileClosing = "lock-while-closing", "a holder assumes the lock until its close is acknowledged", "", 45;
     LockFenceOfName = "lock-fence-of-name", "the fence is the number in the node's name", "", 4;
     LockAfterEvent = "lock-after-event", "a contender takes the lock when its predecessor goes, without listing the queue again", "", 4;
     LockUnwatched = "lock-unwatched", "a contender does not watch its predecessor", "", 4;
-    LockSecondNode = "lock-second-node", "a contender's duplicate node is not removed", "", 108;
+    LockSecondNode = "lock-second-node", "a contender's duplicate node is not removed", "", 168;
     LockLeftUnsynced = "lock-left-unsynced", "a leaving contender does not wait for a create that may be in flight", "", 208;
     LockLateWrite = "lock-late-write", "a write under a lock does not check the lock's node", "", 4;
     AckOnceForMany = "ack-once-for-many", "of several transactions that are logged at once the last one is acknowledged", "", 222;
@@ -89,11 +92,29 @@ mutants! {
     AcksBackwards = "acks-backwards", "of several transactions that are logged at once the last one is acknowledged first", "", 28;
     LiarKept = "liar-kept", "a link over which the protocol was broken stays open", "", 2;
     MessagesOvertake = "messages-overtake", "every hundredth packet of a link overtakes the one before it", "", 6;
+    LeaderOutlastsLease = "leader-outlasts-lease", "one voter leads without a quorum for longer than its successors wait", "", 76;
+    LearnerWithoutLease = "learner-without-lease", "learners serve without a lease", "", 12;
+    ReadOvertakesWrite = "read-overtakes-write", "a resumed session is served before its earlier writes are applied", "", 11;
+    LateProbeDropped = "late-probe-dropped", "a learner ignores the notifications of a later epoch until its role ends", "", 67;
+    SlowReaderUnheard = "slow-reader-unheard", "pings do not count while the server cannot send to a client", "", 1;
+    ClaimRenews = "claim-renews", "a claim after a hold counts as session activity", "", 1;
+    DeadElectionLinkKept = "dead-election-link-kept", "an election connection that has died silently is never replaced", "", 3;
+    ObserverDialHangs = "observer-dial-hangs", "an observer's first dial after losing its master waits for initLimit", "", 111;
+    RefusalIgnored = "refusal-ignored", "a server holds its clients although its live leader refuses it", "", 15;
 }
 
 impl Mutant {
     pub fn of_name(name: &str) -> Option<Mutant> {
         Mutant::ALL.iter().copied().find(|bug| bug.name() == name)
+    }
+
+    /// The seeds that are worth trying, the recorded one first. Many runs have no lock, or lack the settings for a drill.
+    pub fn candidates(self, seeds: impl Iterator<Item = u64>) -> impl Iterator<Item = u64> {
+        let fits = move |seed: &u64| {
+            let options = RunOptions { planted: Some(self), ..RunOptions::plain(*seed) };
+            (options.locks != Locks::None || !self.name().starts_with("lock-")) && can_find(self, &options)
+        };
+        std::iter::once(self.seed()).chain(seeds.filter(move |seed| *seed != self.seed())).filter(fits)
     }
 
     /// Alters a batch of disk requests. Returns forged confirmations for those that it drops.
