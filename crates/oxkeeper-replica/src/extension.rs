@@ -60,6 +60,8 @@ pub(crate) enum Message {
     Remaining(SessionList),
     /// From a follower that is synchronising, and gets no PINGs: the time since it received LEADERINFO.
     StillFollowing(Millis),
+    /// From an observer master: this observer has joined the epoch.
+    Joined(ServerId),
     // From the leader.
     /// `end` is on the learner's clock, and `sent` on the grantor's.
     Grant {
@@ -92,6 +94,12 @@ pub(crate) enum Message {
 }
 
 impl Message {
+    /// Whether only peers with [`LEASES`] send it.
+    pub fn needs_leases(&self) -> bool {
+        use Message::{Grant, Joined, Remaining, Renew, SessionAlive, StillFollowing};
+        matches!(self, Renew { .. } | Grant { .. } | Remaining(_) | SessionAlive(_) | StillFollowing(_) | Joined(_))
+    }
+
     pub fn send(self, link: LinkId, out: &mut Outputs) {
         let flatten = |sessions: SessionList| sessions.iter().flat_map(|(id, timeout)| [id.0, timeout.0]).collect();
         let (kind, fields) = match self {
@@ -112,6 +120,7 @@ impl Message {
             Message::Remaining(sessions) => (15, flatten(sessions)),
             Message::SessionAlive(session) => (16, vec![session.0]),
             Message::StillFollowing(after) => (17, vec![after.0]),
+            Message::Joined(observer) => (18, vec![observer.0]),
         };
         let body = fields.into_iter().flat_map(i64::to_be_bytes).collect();
         let request = Forwarded { session: SessionId::NONE, xid: Xid(kind), op: OP, body };
@@ -140,6 +149,7 @@ impl Message {
             (15, pairs) => Message::Remaining(pairs.chunks(2).map(session).collect::<Option<_>>()?),
             (16, &[session]) => Message::SessionAlive(SessionId(session)),
             (17, &[after]) => Message::StillFollowing(Millis(after)),
+            (18, &[observer]) => Message::Joined(ServerId(observer)),
             _ => return None,
         })
     }

@@ -112,6 +112,13 @@ impl Lease {
         members.filter(|id| *id != report.me && !has_transferred(*id)).collect()
     }
 
+    /// An observer has joined through a master, so the leader does not see it.
+    pub fn on_joined(&mut self, observer: ServerId) {
+        if let Some(absent) = &mut self.absent {
+            absent.remove(&observer);
+        }
+    }
+
     /// Runs on each tick, and before a lease is granted.
     pub fn review(&mut self, cx: &mut Step, consensus: &Consensus, clients: &mut Clients) {
         let (zab, now) = (consensus.zab(), cx.now.monotonic);

@@ -27,16 +27,7 @@ impl Ensemble {
             (Message::Claim(listed), None) if self.consensus.serves_learner(link) => {
                 service.clients.sessions_mut().claim(link, &listed, cx.now.monotonic, |owner| !zab.has_link(owner));
             }
-            (
-                message @ (Message::Renew { .. }
-                | Message::Grant { .. }
-                | Message::Remaining(_)
-                | Message::SessionAlive(_)
-                | Message::StillFollowing(_)),
-                _,
-            ) => {
-                return self.on_lease_message(cx, service, link, message);
-            }
+            (message, _) if message.needs_leases() => return self.on_lease_message(cx, service, link, message),
             (message, _) => {
                 let Ok(action) = self.transfer.on_message(cx, &self.consensus, service, link, message) else {
                     return false;

@@ -104,9 +104,14 @@ impl Ensemble {
         let from_leader = zab.leader_link() == Some(link);
         match message {
             Message::Renew { sent, reported } if self.consensus.serves_learner(link) || zab.serves_observer(link) => {
+                if let Some(leader) = zab.leader_link().filter(|_| !clients.leases().has_holder(link)) {
+                    let observer = zab.report().learners.into_iter().find(|observer| observer.link == link);
+                    observer.into_iter().for_each(|observer| Message::Joined(observer.server).send(leader, cx.out));
+                }
                 self.lease.review(cx, &self.consensus, clients);
                 self.lease.grant(cx, clients, link, zab.learner_of(link), (sent, reported));
             }
+            Message::Joined(observer) if self.consensus.serves_learner(link) => self.lease.on_joined(observer),
             Message::Grant { end, sent } if from_leader => self.lease.on_grant(cx, clients, end, sent),
             Message::Remaining(listed) if self.consensus.serves_learner(link) => {
                 clients.sessions_mut().take_over(link, &listed, cx.now.monotonic);

@@ -42,6 +42,10 @@ impl Leases {
         (holder.end, holder.reported) = (holder.end.max(end), holder.reported.max(reported.min(now)));
     }
 
+    pub fn has_holder(&self, link: LinkId) -> bool {
+        self.holders.contains_key(&Some(link))
+    }
+
     /// Does nothing for a learner without a lease, such as ZooKeeper.
     pub fn hold(&mut self, link: LinkId, session: SessionId) {
         if let Some(holder) = self.holders.get_mut(&Some(link)) {

@@ -136,7 +136,7 @@ fn silent_follower_delays_only_its_own_sessions() {
 #[test]
 fn new_leader_waits_for_earlier_leases_until_every_member_has_joined() {
     for returns in [false, true] {
-        let mut c = ensemble(3, 0, 4 * TICK);
+        let mut c = ensemble(3, 1, 4 * TICK);
         let (_, session, _) = c.session(3);
         c.run_until("delivery", Cluster::is_idle);
         c.kill(3);
@@ -146,7 +146,7 @@ fn new_leader_waits_for_earlier_leases_until_every_member_has_joined() {
         }
         let (left, least) =
             (time_to_expiry(&mut c, 1, session), if returns { 4 * TICK } else { LEASE_WAIT + 4 * TICK });
-        assert!((least..=least + ROUNDING + 100).contains(&left), "{left} ms");
+        assert!((least..=least + ROUNDING + TICK).contains(&left), "{left} ms");
     }
 }
 
