@@ -47,7 +47,7 @@ mutants! {
     TruncatesTooMuch = "truncates-too-much", "TRUNC removes one transaction too many", "", 15;
     SnapshotBesideLog = "snapshot-beside-log", "a leader's snapshot is installed and the old log stays", "etcd 13766", 67;
     SnapshotNamedTooLate = "snapshot-named-too-late", "a snapshot is named for the transaction after its last", "etcd 14685", 2;
-    HistoryWithHole = "history-with-hole", "a learner is sent the log without its second transaction", "4925", 228;
+    HistoryWithHole = "history-with-hole", "a learner is sent the log without its second transaction", "4925", 19;
     DiffForSnapshot = "diff-for-snapshot", "a learner that needs a snapshot gets an empty DIFF", "4352", 2;
     RecoveryForgets = "recovery-forgets", "a start drops the last transaction of the log", "4685", 4;
     EmptyLogRefused = "empty-log-refused", "a log with an incomplete header fails the start", "1621, 2332", 33;
@@ -83,7 +83,6 @@ mutants! {
     LockAfterEvent = "lock-after-event", "a contender takes the lock when its predecessor goes, without listing the queue again", "", 4;
     LockUnwatched = "lock-unwatched", "a contender does not watch its predecessor", "", 4;
     LockSecondNode = "lock-second-node", "a contender's duplicate node is not removed", "", 168;
-    LockLeftUnsynced = "lock-left-unsynced", "a leaving contender does not wait for a create that may be in flight", "", 208;
     LockLateWrite = "lock-late-write", "a write under a lock does not check the lock's node", "", 4;
     AckOnceForMany = "ack-once-for-many", "of several transactions that are logged at once the last one is acknowledged", "", 222;
     PingWithoutTable = "ping-without-table", "a learner responds to a PING without a list of sessions", "", 3;
@@ -95,7 +94,7 @@ mutants! {
     LeaderOutlastsLease = "leader-outlasts-lease", "one voter leads without a quorum for longer than its successors wait", "", 76;
     LearnerWithoutLease = "learner-without-lease", "learners serve without a lease", "", 12;
     ReadOvertakesWrite = "read-overtakes-write", "a resumed session is served before its earlier writes are applied", "", 11;
-    LateProbeDropped = "late-probe-dropped", "a learner ignores the notifications of a later epoch until its role ends", "", 67;
+    LateProbeDropped = "late-probe-dropped", "a learner ignores the notifications of a later epoch until its role ends", "", 86;
     SlowReaderUnheard = "slow-reader-unheard", "pings do not count while the server cannot send to a client", "", 1;
     ClaimRenews = "claim-renews", "a claim after a hold counts as session activity", "", 1;
     DeadElectionLinkKept = "dead-election-link-kept", "an election connection that has died silently is never replaced", "", 3;

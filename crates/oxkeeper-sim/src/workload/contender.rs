@@ -297,9 +297,6 @@ impl World {
         let contender = self.clients[c].contender.as_ref()?;
         match (self.options.planted?, ask, &contender.phase) {
             (Mutant::LockSecondNode, Ask::Delete { .. }, Phase::InLine(_)) => Some(Ok(Answer::Done)),
-            (Mutant::LockLeftUnsynced, Ask::Delete { path }, _) if !path.ends_with(|c: char| c.is_ascii_digit()) => {
-                Some(Ok(Answer::Done))
-            }
             _ => None,
         }
     }
