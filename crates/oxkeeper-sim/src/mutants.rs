@@ -84,7 +84,7 @@ mutants! {
     LockUnwatched = "lock-unwatched", "a contender does not watch its predecessor", "", 4;
     LockSecondNode = "lock-second-node", "a contender's duplicate node is not removed", "", 168;
     LockLateWrite = "lock-late-write", "a write under a lock does not check the lock's node", "", 4;
-    AckOnceForMany = "ack-once-for-many", "of several transactions that are logged at once the last one is acknowledged", "", 222;
+    AckOnceForMany = "ack-once-for-many", "of several transactions that are logged at once the last one is acknowledged", "", 2;
     PingWithoutTable = "ping-without-table", "a learner responds to a PING without a list of sessions", "", 3;
     PingAnsweredEarly = "ping-answered-early", "a learner responds to PINGs before it has acknowledged NEWLEADER", "", 12;
     TruncBesideLog = "trunc-beside-log", "a leader truncates a learner's log at a transaction that this log does not have", "", 23;

@@ -139,6 +139,8 @@ pub struct Checks {
     expired: BTreeSet<SessionId>,
     pub(crate) unchecked_expiries: Vec<SessionId>,
     conditions: told::Conditions,
+    /// By server.
+    last_acks: BTreeMap<usize, Zxid>,
     /// When a fault last could keep a leader from hearing a learner, in simulated microseconds.
     pub(crate) troubled_at: u64,
     pub counts: Counts,
@@ -269,6 +271,7 @@ impl Checks {
             expired: BTreeSet::new(),
             unchecked_expiries: Vec::new(),
             conditions: told::Conditions::default(),
+            last_acks: BTreeMap::new(),
             troubled_at: 0,
             counts: Counts::default(),
             named_counts: BTreeMap::new(),

@@ -254,6 +254,9 @@ impl Checks {
         if matches!(packet, Packet::Ack { zxid } if zxid.counter() == 0) {
             self.check_epoch_history(h, running);
         }
+        if let Packet::Ack { zxid } = packet {
+            self.check_no_ack_skipped(h, *zxid);
+        }
         if let Packet::CommitAndActivate { zxid, .. } | Packet::InformAndActivate { zxid, .. } = packet {
             self.check_is_reconfig(h, *zxid);
         }
@@ -274,6 +277,14 @@ impl Checks {
         if broken {
             let text = format!("server {} sends {packet:?} with {durable:?} on disk", h + 1);
             self.fail("PersistBeforeSend", text);
+        }
+    }
+
+    /// A ZooKeeper leader counts the ACKs of each proposal. Counter 0 acknowledges NEWLEADER or UPTODATE on a new link.
+    fn check_no_ack_skipped(&mut self, h: usize, zxid: Zxid) {
+        let previous = self.last_acks.insert(h, zxid).filter(|previous| previous.counter() != 0 && zxid.counter() != 0);
+        if let Some(previous) = previous.filter(|previous| !zxid.follows(*previous)) {
+            self.fail("ForeignPeer", format!("server {} acknowledges {zxid} right after {previous}", h + 1));
         }
     }
 
