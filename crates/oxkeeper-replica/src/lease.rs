@@ -11,7 +11,7 @@ use crate::step::Step;
 use oxkeeper_types::limits::TOUCH_DELAY_MS_MAX;
 use oxkeeper_types::{Epoch, Millis, ServerId};
 use oxkeeper_zab::{LinkId, Standing, ZabOptions};
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, VecDeque};
 
 /// The end of a lease that does not limit the server.
 pub(crate) const UNLIMITED: Millis = Millis(i64::MAX);
@@ -29,6 +29,8 @@ pub(crate) struct Lease {
     clock_offset: Option<Millis>,
     /// Limits renewals, because the leader also sends a PING for each `sync`. It also times the reports of `joining`.
     next_renewal: Millis,
+    /// On an observer: when the requests that have no grant yet were sent.
+    pending: Option<VecDeque<Millis>>,
     /// On a follower that is synchronising: its link, and when LEADERINFO arrived.
     joining: Option<(LinkId, Millis)>,
     /// On a new leader: the members that may still hold a lease of an earlier one.
@@ -47,6 +49,7 @@ impl Lease {
             end: None,
             clock_offset: None,
             next_renewal: Millis(i64::MIN),
+            pending: None,
             joining: None,
             absent: None,
             predecessor: None,
@@ -87,7 +90,7 @@ impl Lease {
     /// Sees each role change after the clients, and before the I/O layer does.
     pub fn on_role(&mut self, cx: &mut Step, consensus: &Consensus, clients: &mut Clients) {
         let (zab, now) = (consensus.zab(), cx.now.monotonic);
-        (self.end, self.clock_offset, self.absent, self.joining) = Default::default();
+        (self.end, self.clock_offset, self.absent, self.pending, self.joining) = Default::default();
         self.next_renewal = now;
         if !consensus.is_synced() {
             return;
@@ -100,6 +103,7 @@ impl Lease {
         } else if let Some(link) = zab.leader_link().filter(|link| consensus.supports(*link, LEASES)) {
             // The first grant replaces this. It precedes the response to any handshake or barrier.
             self.set_end(cx, clients, now + self.length);
+            self.pending = matches!(zab.report().standing, Standing::Observing(_)).then(|| VecDeque::from([now]));
             Message::Renew { sent: now, reported: Millis(i64::MIN) }.send(link, cx.out);
         }
     }
@@ -138,11 +142,22 @@ impl Lease {
         }
     }
 
+    /// Whether grants are queued behind a backlog while PINGs still arrive. Such an observer serves as in ZooKeeper, since its
+    /// clients would lose their sessions otherwise. A follower that lags so much is disconnected.
+    fn is_lagging(&self, now: Millis) -> bool {
+        let Some((&first, &last)) = self.pending.as_ref().and_then(|sent| sent.front().zip(sent.back())) else {
+            return false;
+        };
+        now - first >= Millis(self.length.0 / 2) && last - first >= Millis(self.tick.0 / 2)
+    }
+
     fn set_end(&mut self, cx: &mut Step, clients: &mut Clients, end: Millis) {
+        let now = cx.now.monotonic;
+        let end = if end <= now && self.is_lagging(now) { now + self.tick } else { end };
         if self.end.replace(end) != Some(end) {
             cx.signals.lease_end = Some(end);
         }
-        let has_lease = cx.now.monotonic < end;
+        let has_lease = now < end;
         if has_lease != clients.has_lease() {
             clients.set_has_lease(cx, has_lease);
             cx.signals.failover_events.push(if has_lease {
@@ -166,6 +181,7 @@ impl Lease {
         self.next_renewal = now + Millis(self.tick.0 / 8);
         let reported = clients.leases().reported().min(now - Millis(TOUCH_DELAY_MS_MAX));
         let reported = self.clock_offset.map_or(Millis(i64::MIN), |offset| Millis(reported.0.saturating_add(offset.0)));
+        self.pending.iter_mut().for_each(|pending| pending.push_back(now));
         Message::Renew { sent: now, reported }.send(link, cx.out);
     }
 
@@ -189,6 +205,7 @@ impl Lease {
         // If the previous lease has ended, the grantor may have forgotten its sessions.
         self.set_end(cx, clients, previous);
         self.set_end(cx, clients, end.clamp(now, now + self.length));
+        self.pending.as_mut().and_then(VecDeque::pop_front);
         self.clock_offset = Some(Millis(sent.0.saturating_sub(now.0)));
     }
 }

@@ -93,6 +93,9 @@ pub struct Cluster {
     pub partitioned: Vec<(i64, i64)>,
     /// Pairs of servers whose quorum connections are refused.
     pub refused: Vec<(i64, i64)>,
+    /// A server that receives its packets only through [`Cluster::deliver_backlog`].
+    pub lagging: Option<i64>,
+    backlog: VecDeque<Input>,
     /// While `Some`, it collects the disks' completions.
     stalled: Option<Vec<(i64, Event)>>,
 }
@@ -131,6 +134,8 @@ impl Cluster {
             isolated: None,
             partitioned: Vec::new(),
             refused: Vec::new(),
+            lagging: None,
+            backlog: VecDeque::new(),
             stalled: None,
         }
     }
@@ -211,6 +216,11 @@ impl Cluster {
     /// Silently separates two groups of servers.
     pub fn partition(&mut self, some: &[i64], others: &[i64]) {
         self.partitioned.extend(some.iter().flat_map(|a| others.iter().flat_map(move |b| [(*a, *b), (*b, *a)])));
+    }
+
+    /// Returns false if the backlog is empty.
+    pub fn deliver_backlog(&mut self) -> bool {
+        self.backlog.pop_front().map(|input| self.input(self.lagging.expect("a server lags"), input)).is_some()
     }
 
     pub fn stall_disks(&mut self) {
@@ -443,7 +453,10 @@ impl Cluster {
                         self.told.push(*other);
                     }
                     let input = Input::Peer(ZabInput::Packet { link: *there, packet });
-                    self.events.push_back((*other, Event::Input(input)));
+                    match self.lagging == Some(*other) {
+                        true => self.backlog.push_back(input),
+                        false => self.events.push_back((*other, Event::Input(input))),
+                    }
                 }
             }
             PeerOutput::CloseLink { link, .. } => {

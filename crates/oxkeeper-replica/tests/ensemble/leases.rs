@@ -126,6 +126,24 @@ fn leader_keeps_its_lease_while_the_follower_that_it_needs_synchronises() {
 }
 
 #[test]
+fn observer_that_lags_by_more_than_a_lease_keeps_its_clients() {
+    for interval in [TICK / 2, TICK, 2 * TICK] {
+        let mut c = ensemble(3, 1, 10 * TICK);
+        let (conn, session, _) = c.session(4);
+        c.lagging = Some(4);
+        for _ in 0..40 {
+            c.input(4, Input::Touched(vec![session]));
+            wait(&mut c, interval);
+            c.deliver_backlog();
+        }
+        while c.deliver_backlog() {}
+        c.lagging = None;
+        wait(&mut c, 2 * TICK);
+        assert!(is_alive(&c, 3, session) && c.got(4, conn).is_empty(), "one packet in {interval} ms");
+    }
+}
+
+#[test]
 fn silent_follower_delays_only_its_own_sessions() {
     let mut c = ensemble(3, 0, 2 * TICK);
     let (_, session, _) = c.session(2);
