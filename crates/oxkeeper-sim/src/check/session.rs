@@ -16,7 +16,7 @@ use oxkeeper_proto::txn::{Txn, TxnEntry};
 use oxkeeper_replica::Input;
 use oxkeeper_replica::transfer::is_transfer_packet;
 use oxkeeper_types::limits::TOUCH_DELAY_MS_MAX;
-use oxkeeper_types::{ConnId, ErrorCode, Millis, SessionId};
+use oxkeeper_types::{ConnId, ErrorCode, Millis, SessionId, Zxid};
 use oxkeeper_zab::Input as ZabInput;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -257,6 +257,14 @@ impl Checks {
         let Some(since) = view.tracking_since.filter(|_| leads && now >= view.next_check_at) else { return };
         let calm_from = view.troubled_at.map_or(since, |at| at.max(since)) + lease_wait;
         view.next_check_at = now + tick;
+        // A resumed connection waits for its session's uncommitted transactions, and keeps the session alive meanwhile.
+        for (_, uncommitted) in self.broadcast.range(Zxid(self.model.last.0 + 1)..).filter(|(_, txn)| txn.by == h) {
+            let session = uncommitted.txn.first_chunk().map(|id| SessionId(i64::from_be_bytes(*id)));
+            session
+                .and_then(|session| view.heard.get_mut(&session))
+                .into_iter()
+                .for_each(|heard| heard.possible = Some(now));
+        }
         // Deadlines are rounded to ticks, and checks are a tick apart. A request can also be queued for as long as a leader waits for its
         // followers.
         let slack = Millis(tick.0 * (self.sync_limit + 4) + 2 * TOUCH_DELAY_MS_MAX);
