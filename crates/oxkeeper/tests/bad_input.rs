@@ -250,7 +250,7 @@ fn the_oldest_unread_four_letter_responses_are_dropped() {
     };
     let sockets: Vec<_> = (0..8).map(|_| request()).collect();
     let is_whole = |mut socket: &TcpStream| {
-        std::io::copy(&mut socket, &mut std::io::sink()).unwrap() as usize > NODES * NAME_BYTES
+        std::io::copy(&mut socket, &mut std::io::sink()).is_ok_and(|bytes| bytes as usize > NODES * NAME_BYTES)
     };
     assert_eq!((is_whole(&sockets[0]), is_whole(&sockets[7])), (false, true));
 }
