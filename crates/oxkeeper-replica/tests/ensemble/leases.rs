@@ -209,6 +209,17 @@ fn no_voter_leaves_early_for_an_election_with_zookeeper() {
 }
 
 #[test]
+fn followers_that_probe_at_the_same_time_need_only_one_round() {
+    for voters in [4, 5, 7] {
+        let mut c = ensemble(voters, 0, 10 * TICK);
+        c.partition(&[voters], &Vec::from_iter(1..voters));
+        let start = c.now.monotonic;
+        c.run_until("the next leader", |c| c.mode(voters - 1) == Mode::Leader);
+        assert!(c.now.monotonic - start < Millis(2 * TICK), "{voters} voters");
+    }
+}
+
+#[test]
 fn follower_leaves_a_silent_leader_early_if_the_other_has_lost_its_link() {
     let mut c = ensemble(3, 0, 10 * TICK);
     c.partition(&[3], &[1, 2]);

@@ -265,9 +265,16 @@ impl Follower {
     }
 
     /// Handles a voter's election notification.
-    pub fn on_peer_state(&mut self, core: &Core, from: ServerId, is_looking: bool, leader: ServerId) -> Verdict {
+    pub fn on_peer_state(
+        &mut self,
+        core: &Core,
+        now: Millis,
+        from: ServerId,
+        is_looking: bool,
+        leader: ServerId,
+    ) -> Verdict {
         let is_with_leader = !is_looking && leader == self.leader;
-        let is_unheard = self.suspicion.on_peer_state(core, from, is_looking, is_with_leader);
+        let is_unheard = self.suspicion.on_peer_state(core, now, from, is_looking, is_with_leader);
         if is_unheard && self.serves() { Verdict::Over(LinkEnd::Unheard) } else { Verdict::Stay }
     }
 

@@ -8,11 +8,15 @@
 //! No voter leaves early while a ZooKeeper server is in an election. That server could win it, and would expire the sessions
 //! of the old leader's clients sooner than after an election at `syncLimit`.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use oxkeeper_types::{Millis, ServerId};
 
 use crate::core::Core;
+
+/// A voter that probes still responds that it follows the leader. Its probe outranks such a response for this long, because
+/// followers probe at almost the same time.
+const PROBE_OUTRANKS: Millis = Millis(250);
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Suspicion {
@@ -20,8 +24,8 @@ pub(super) struct Suspicion {
     probed: Option<Millis>,
     /// Voters that are in an election or follow another leader.
     without: BTreeSet<ServerId>,
-    /// Those that are in an election.
-    looking: BTreeSet<ServerId>,
+    /// Those that are in an election or probe, and when they last reported that.
+    looking: BTreeMap<ServerId, Millis>,
 }
 
 impl Suspicion {
@@ -39,22 +43,24 @@ impl Suspicion {
     pub(super) fn on_peer_state(
         &mut self,
         core: &Core,
+        now: Millis,
         from: ServerId,
         is_looking: bool,
         is_with_leader: bool,
     ) -> bool {
         if is_looking {
-            self.looking.insert(from);
-        } else {
+            self.looking.insert(from, now);
+        } else if !core.probers.contains(&from) || self.looking.get(&from).is_some_and(|at| now >= *at + PROBE_OUTRANKS)
+        {
             self.looking.remove(&from);
         }
-        if is_with_leader {
+        if is_with_leader && !self.looking.contains_key(&from) {
             self.without.remove(&from);
         } else {
             self.without.insert(from);
         }
         let is_without = |voter| voter == core.me() || self.without.contains(&voter);
-        let may_leave = core.election.observes() || self.looking.is_subset(&core.probers);
+        let may_leave = core.election.observes() || self.looking.keys().all(|voter| core.probers.contains(voter));
         self.probed.is_some() && may_leave && core.quorums().contains_where(is_without)
     }
 }

@@ -61,7 +61,7 @@ impl Zab {
                 }
             }
             Role::Following(follower) if self.core.quorums().is_voter(from) => {
-                let verdict = follower.on_peer_state(&self.core, from, is_looking, leader);
+                let verdict = follower.on_peer_state(&self.core, now, from, is_looking, leader);
                 self.settle(now, verdict, out);
             }
             Role::Following(_) => {}
