@@ -139,7 +139,7 @@ pub struct Checks {
     expired: BTreeSet<SessionId>,
     pub(crate) unchecked_expiries: Vec<SessionId>,
     conditions: told::Conditions,
-    /// By server.
+    /// By server, on its current link.
     last_acks: BTreeMap<usize, Zxid>,
     /// When a fault last could keep a leader from hearing a learner, in simulated microseconds.
     pub(crate) troubled_at: u64,

@@ -245,6 +245,10 @@ impl Checks {
         }
     }
 
+    pub(crate) fn has_ever_started(&self, h: usize) -> bool {
+        self.lives[h] > 0
+    }
+
     /// What this packet promises must be on disk.
     pub fn on_send(&mut self, h: usize, running: &Running, packet: &Packet) {
         self.record_durable(h, running.durable);
@@ -254,8 +258,10 @@ impl Checks {
         if matches!(packet, Packet::Ack { zxid } if zxid.counter() == 0) {
             self.check_epoch_history(h, running);
         }
-        if let Packet::Ack { zxid } = packet {
-            self.check_no_ack_skipped(h, *zxid);
+        match packet {
+            Packet::Ack { zxid } if zxid.counter() != 0 => self.check_no_ack_skipped(h, *zxid),
+            Packet::AckEpoch(_) => self.last_acks.retain(|server, _| *server != h),
+            _ => {}
         }
         if let Packet::CommitAndActivate { zxid, .. } | Packet::InformAndActivate { zxid, .. } = packet {
             self.check_is_reconfig(h, *zxid);
@@ -280,10 +286,9 @@ impl Checks {
         }
     }
 
-    /// A ZooKeeper leader counts the ACKs of each proposal. Counter 0 acknowledges NEWLEADER or UPTODATE on a new link.
+    /// A ZooKeeper leader counts the ACKs of each proposal.
     fn check_no_ack_skipped(&mut self, h: usize, zxid: Zxid) {
-        let previous = self.last_acks.insert(h, zxid).filter(|previous| previous.counter() != 0 && zxid.counter() != 0);
-        if let Some(previous) = previous.filter(|previous| !zxid.follows(*previous)) {
+        if let Some(previous) = self.last_acks.insert(h, zxid).filter(|previous| !zxid.follows(*previous)) {
             self.fail("ForeignPeer", format!("server {} acknowledges {zxid} right after {previous}", h + 1));
         }
     }

@@ -50,7 +50,9 @@ impl World {
     /// Runs before any restart at the end of the faults. Stops as many voters as the quorum can spare.
     pub(super) fn leave_dead(&mut self) {
         let policy = self.options.left_dead();
-        if policy == LeftDead::Nobody || self.impersonated_empty_voter().is_some() {
+        let will_start_empty =
+            self.has_impostors() && !(0..self.options.voters).all(|h| self.check.has_ever_started(h));
+        if policy == LeftDead::Nobody || self.impersonated_empty_voter().is_some() || will_start_empty {
             return;
         }
         let r = &mut Random::new(self.options.seed, "who stays dead");
@@ -85,11 +87,15 @@ impl World {
         }
     }
 
+    fn has_impostors(&self) -> bool {
+        self.check.has_strangers || Others::of(&self.options).liars
+    }
+
     /// Peers that met an impostor under the ID of a voter that is still empty take it for a replaced disk. It cannot vote
     /// until a leader has repaired it, so the quorum has no server to spare for it.
     fn impersonated_empty_voter(&self) -> Option<usize> {
         self.hosts[..self.options.voters].iter().position(|host| {
-            (self.check.has_strangers || Others::of(&self.options).liars)
+            self.has_impostors()
                 && degraded::reason(&host.disk, &host.dirs)
                     .is_some_and(|why| why.contains("its data directory is empty"))
         })
