@@ -3,7 +3,7 @@
 use super::Mutant;
 
 const LOCAL: &str = "replica/src/clients/requests.rs";
-const CLIENTS: &str = "replica/src/clients/mod.rs";
+const CLIENTS: &str = "replica/src/clients/liveness.rs";
 
 pub const MUTANTS: &[Mutant] = &[
     Mutant {
