@@ -68,8 +68,11 @@ pub(crate) enum Message {
         end: Millis,
         sent: Millis,
     },
-    /// The session's revalidation will succeed once a transaction has committed.
-    SessionAlive(SessionId),
+    /// The leader has accepted the session's oldest `count` revalidations, whose responses wait for a commit.
+    SessionAlive {
+        session: SessionId,
+        count: usize,
+    },
     /// The leader logs session moves. So did the leaders of all established epochs after `after`.
     LogsMoves {
         after: Epoch,
@@ -97,7 +100,7 @@ impl Message {
     /// Whether only peers with [`LEASES`] send it.
     pub fn needs_leases(&self) -> bool {
         use Message::{Grant, Joined, Remaining, Renew, SessionAlive, StillFollowing};
-        matches!(self, Renew { .. } | Grant { .. } | Remaining(_) | SessionAlive(_) | StillFollowing(_) | Joined(_))
+        matches!(self, Renew { .. } | Grant { .. } | Remaining(_) | SessionAlive { .. } | StillFollowing(_) | Joined(_))
     }
 
     pub fn send(self, link: LinkId, out: &mut Outputs) {
@@ -118,7 +121,7 @@ impl Message {
             Message::Renew { sent, reported } => (13, vec![sent.0, reported.0]),
             Message::Grant { end, sent } => (14, vec![end.0, sent.0]),
             Message::Remaining(sessions) => (15, flatten(sessions)),
-            Message::SessionAlive(session) => (16, vec![session.0]),
+            Message::SessionAlive { session, count } => (16, vec![session.0, count as i64]),
             Message::StillFollowing(after) => (17, vec![after.0]),
             Message::Joined(observer) => (18, vec![observer.0]),
         };
@@ -147,7 +150,7 @@ impl Message {
             (13, &[sent, reported]) => Message::Renew { sent: Millis(sent), reported: Millis(reported) },
             (14, &[end, sent]) => Message::Grant { end: Millis(end), sent: Millis(sent) },
             (15, pairs) => Message::Remaining(pairs.chunks(2).map(session).collect::<Option<_>>()?),
-            (16, &[session]) => Message::SessionAlive(SessionId(session)),
+            (16, &[id, count]) => Message::SessionAlive { session: SessionId(id), count: count.try_into().ok()? },
             (17, &[after]) => Message::StillFollowing(Millis(after)),
             (18, &[observer]) => Message::Joined(ServerId(observer)),
             _ => return None,

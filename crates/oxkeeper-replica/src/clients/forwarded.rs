@@ -91,8 +91,9 @@ impl Forwarded {
         self.revalidations.iter().flat_map(|(session, waiting)| waiting.iter().flatten().map(|open| (*session, *open)))
     }
 
-    pub fn revalidations_of(&self, session: SessionId) -> Vec<Handshake> {
-        self.revalidations.get(&session).into_iter().flatten().flatten().copied().collect()
+    /// Those of the session's oldest `count` revalidations whose connections are open.
+    pub fn revalidations_of(&self, session: SessionId, count: usize) -> Vec<Handshake> {
+        self.revalidations.get(&session).into_iter().flatten().take(count).flatten().copied().collect()
     }
 
     /// The handshakes that wait for a new session, by connection.

@@ -86,6 +86,7 @@ impl Clients {
         flight: &Flight,
         upstream: Option<Upstream>,
     ) -> Option<Admission> {
+        self.close_responded(self.forwarded.revalidations_of(session, usize::MAX), cx.out);
         if let Some(upstream) = self.forwards_to(upstream).filter(|_| !self.sessions.is_local(session)) {
             // Unread requests of the old connection must not follow the revalidation. They could be applied after
             // newer ones that the client has sent through another server.

@@ -148,6 +148,11 @@ impl Clients {
         }
     }
 
+    /// Whether revalidations of several senders are in flight, so that the leader's count of them does not tell whose they are.
+    pub fn relays_mixed_revalidations(&self) -> bool {
+        self.relay.revalidations.iter().any(|sender| Some(sender) != self.relay.revalidations.front())
+    }
+
     /// The observer through which the session was last created or resumed, if any.
     pub fn observer_of(&self, session: SessionId) -> Option<LinkId> {
         let Some(Sender::Observer(link)) = self.relay.owners.get(&session) else { return None };

@@ -6,7 +6,7 @@
 use super::Clients;
 use super::forwarded::Handshake;
 use crate::input::Now;
-use crate::output::Outputs;
+use crate::output::{CloseReason, Outputs};
 use oxkeeper_types::{ConnId, SessionId, Zxid};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -67,10 +67,22 @@ impl Clients {
         }
     }
 
-    /// The leader has found the session alive, but its move record is slow to commit.
-    pub fn on_session_alive(&mut self, session: SessionId, out: &mut Outputs) {
-        for handshake in self.forwarded.revalidations_of(session) {
+    /// The leader has ordered the session's oldest `count` handshakes, but the commit is slow. A later one gets no response yet:
+    /// its client could send a write, give up and move, all before the leader sees that handshake.
+    pub fn on_session_alive(&mut self, session: SessionId, count: usize, out: &mut Outputs) {
+        for handshake in self.forwarded.revalidations_of(session, count) {
             self.respond_to_handshake(session, handshake, out);
+        }
+    }
+
+    /// Closes those of the handshakes that have a response. Their clients may have sent writes and moved on, so they must not take
+    /// the session after a newer connection has.
+    pub(super) fn close_responded(&mut self, handshakes: Vec<Handshake>, out: &mut Outputs) {
+        for Handshake { conn, .. } in handshakes {
+            if self.resumptions.responded.contains(&conn) {
+                self.on_disconnected(conn);
+                out.close(conn, CloseReason::NotServing);
+            }
         }
     }
 }

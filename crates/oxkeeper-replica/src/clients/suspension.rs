@@ -53,6 +53,7 @@ impl Clients {
     pub fn suspend<'a>(&mut self, cx: &mut Step, in_flight: impl Iterator<Item = &'a Proposed>) {
         let now = cx.now.monotonic;
         self.sessions.close_stale(cx.out);
+        self.close_responded(self.forwarded.revalidations().map(|(_, handshake)| handshake).collect(), cx.out);
         if self.is_primary() {
             // From here on, a former leader finds its clients' transactions as a learner does.
             for Proposed { prepared, origin } in in_flight {

@@ -42,7 +42,7 @@ impl Ensemble {
         } else if self.failover.logs_moves() {
             self.next_zxid(cx, service).is_some()
         } else if self.consensus.supports(link, LEASES)
-            && (service.flight.last_write_of(session).is_some() || service.flight.has_revalidation(link))
+            && (service.flight.last_write_of(session).is_some() || service.flight.revalidations(link).next().is_some())
         {
             // An observer does not know which of the session's writes are proposed.
             self.note_waiting_handshake(cx.now.monotonic, session, service.flight.last_prepared());
@@ -77,9 +77,10 @@ impl Ensemble {
                 Some(Speaker::Learner(link))
                     if self.consensus.serves_learner(link) && self.consensus.supports(link, LEASES) =>
                 {
-                    Message::SessionAlive(session).send(link, cx.out);
+                    let count = service.flight.revalidations(link).filter(|waiting| *waiting == session).count();
+                    Message::SessionAlive { session, count }.send(link, cx.out);
                 }
-                _ => clients.on_session_alive(session, cx.out),
+                _ => clients.on_session_alive(session, usize::MAX, cx.out),
             }
             self.note_waiting_handshake(now, session, zxid);
         }
@@ -116,11 +117,12 @@ impl Ensemble {
             Message::Remaining(listed) if self.consensus.serves_learner(link) => {
                 clients.sessions_mut().take_over(link, &listed, cx.now.monotonic);
             }
-            Message::SessionAlive(session) if from_leader => match clients.observer_of(session) {
+            Message::SessionAlive { .. } if from_leader && clients.relays_mixed_revalidations() => {}
+            Message::SessionAlive { session, count } if from_leader => match clients.observer_of(session) {
                 Some(observer) if zab.serves_observer(observer) && self.consensus.supports(observer, LEASES) => {
                     message.send(observer, cx.out);
                 }
-                _ => clients.on_session_alive(session, cx.out),
+                _ => clients.on_session_alive(session, count, cx.out),
             },
             Message::StillFollowing(after) if zab.has_link(link) && !from_leader => {
                 self.drive(cx, service, Event::StillFollows { link, after });

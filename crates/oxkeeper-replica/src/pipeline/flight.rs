@@ -162,8 +162,12 @@ impl Flight {
         last.map(|entry| entry.header.zxid)
     }
 
-    pub(crate) fn has_revalidation(&self, link: LinkId) -> bool {
-        self.learner_syncs.iter().any(|sync| sync.origin.0 == link && matches!(sync.origin.1, Packet::Revalidate(_)))
+    /// The sessions of the link's REVALIDATE responses that wait for a commit.
+    pub(crate) fn revalidations(&self, link: LinkId) -> impl Iterator<Item = SessionId> {
+        self.learner_syncs.iter().filter_map(move |sync| match sync.origin {
+            (to, Packet::Revalidate(Revalidate::Answer { session, .. })) if to == link => Some(session),
+            _ => None,
+        })
     }
 
     /// The disk (or the quorum) has everything through `zxid`.

@@ -42,15 +42,35 @@ fn resumed_connection_gets_its_response_but_waits_for_the_sessions_write() {
 }
 
 #[test]
-fn handshake_that_has_its_response_gets_no_second_from_the_next_leader() {
+fn handshake_that_has_its_response_is_not_replayed_and_yields_to_a_newer_one() {
+    for (id, is_leader_killed) in [(2, true), (2, false), (3, false)] {
+        let (mut c, leader) = keeping(3, 0, |_, _| {});
+        let (_, session, password) = c.session(1);
+        c.run_until("delivery", Cluster::is_idle);
+        c.stall_disks();
+        let conn = c.open(id, session, password);
+        c.run_until("the response", |c| !c.got(id, conn).is_empty());
+        if is_leader_killed {
+            c.kill(leader);
+        } else {
+            c.open(id, session, password);
+        }
+        c.resume_disks();
+        c.run_until("the close", |c| c.got(id, conn).contains(&Got::Closed));
+        assert_eq!(c.servers[&id].conns[&conn].session, SessionId::NONE, "its requests were let in");
+    }
+}
+
+#[test]
+fn handshake_that_the_leader_has_not_seen_gets_no_response() {
     let (mut c, leader) = keeping(3, 0, |_, _| {});
     let (_, session, password) = c.session(1);
     c.run_until("delivery", Cluster::is_idle);
     c.stall_disks();
-    let conn = c.open(2, session, password);
-    c.run_until("the response", |c| !c.got(2, conn).is_empty());
-    c.kill(leader);
-    c.resume_disks();
-    c.run_until("the next leader", |c| c.servers[&2].conns[&conn].session == session);
-    assert_eq!(c.got(2, conn), [Got::Connected { session, password }]);
+    let seen = c.open(2, session, password);
+    c.run_until("the move record", Cluster::is_idle);
+    c.partitioned.push((2, leader));
+    let unseen = c.open(2, session, password);
+    c.run_until("the response", |c| !c.got(2, seen).is_empty());
+    assert_eq!(c.got(2, unseen), []);
 }
