@@ -40,8 +40,10 @@ impl Checks {
 
     /// `reason` is `None` if the replica did not close the connection itself.
     pub fn on_connection_closed(&mut self, h: usize, conn: ConnId, reason: Option<CloseReason>) {
-        if self.holds[h].connections.remove(&conn).is_none() {
-            self.holds[h].closed.insert(conn);
+        match self.holds[h].connections.remove(&conn) {
+            Some((session, _)) if reason == Some(CloseReason::NotServing) => self.on_service_ended(h, session),
+            Some(_) => {}
+            None => self.holds[h].closed.extend([conn]),
         }
         let Some((session, timeout)) = self.session_views[h].local.remove(&conn) else { return };
         let silence = self.silence(h, session);

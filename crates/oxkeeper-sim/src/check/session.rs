@@ -293,6 +293,12 @@ impl Checks {
         }
     }
 
+    /// A server that has stopped serving a session need not report input that it never responded to.
+    pub(super) fn on_service_ended(&mut self, h: usize, session: SessionId) {
+        self.session_views[h].served.remove(&session);
+        self.session_views[h].unreported.remove(&session);
+    }
+
     /// A learner responds to a PING.
     pub(super) fn on_sessions_reported(&mut self, h: usize, touched: &[SessionTouch]) {
         let now = self.millis(h);
