@@ -4,7 +4,7 @@ use super::message_tracker::{Direction, MessageTracker};
 use crate::util::clock::Clock;
 use oxkeeper_machine::sync::atomic::{AtomicI64, AtomicU64, Ordering::Relaxed};
 use oxkeeper_proto::quorum::Packet;
-use oxkeeper_types::Millis;
+use oxkeeper_types::{Millis, OpCode};
 
 pub(crate) struct LinkStats {
     /// Wall clock.
@@ -46,7 +46,7 @@ impl LinkStats {
         if let Some(tracker) = &self.tracker {
             tracker.record(Direction::Received, packet);
         }
-        if matches!(packet, Packet::Request { .. }) {
+        if matches!(packet, Packet::Request { request, .. } if OpCode::from_number(request.op).is_some()) {
             self.requests.fetch_add(1, Relaxed);
         }
     }
