@@ -28,11 +28,7 @@ pub const MUTANTS: &[Mutant] = &[
         name: "local-session-not-expired",
         what: "an expired local session keeps its connection",
         like: "",
-        edits: &[(
-            "replica/src/clients/liveness.rs",
-            "self.sessions.end(*session, CloseReason::SessionExpired, cx.out)",
-            "()",
-        )],
+        edits: &[(CLIENTS, "self.sessions.end(*session, CloseReason::SessionExpired, cx.out)", "()")],
     },
     Mutant {
         name: "local-session-not-touched",
