@@ -2,7 +2,9 @@
 
 use super::failover::keeping;
 use super::*;
+use oxkeeper_proto::election::{Notification, PeerState};
 use oxkeeper_replica::FailoverEvent;
+use oxkeeper_types::{Epoch, ServerId};
 
 const TICK: i64 = 1000;
 /// `syncLimit` plus one tick, and a sixteenth for drift.
@@ -187,12 +189,11 @@ fn dead_session_expires_although_its_follower_keeps_reconnecting() {
 
 #[test]
 fn no_voter_leaves_early_for_an_election_with_zookeeper() {
-    use oxkeeper_proto::election::{Notification, PeerState};
     let mut c = ensemble(3, 0, 10 * TICK);
     c.partition(&[1], &[2, 3]);
     wait(&mut c, 2 * TICK);
     // Server 2 votes, and has never sent a probe.
-    let (from, peer_epoch) = (oxkeeper_types::ServerId(2), oxkeeper_types::Epoch(1));
+    let (from, peer_epoch) = (ServerId(2), Epoch(1));
     let vote = Notification {
         state: PeerState::Looking,
         leader: from,
@@ -217,6 +218,32 @@ fn followers_that_probe_at_the_same_time_need_only_one_round() {
         c.run_until("the next leader", |c| c.mode(voters - 1) == Mode::Leader);
         assert!(c.now.monotonic - start < Millis(2 * TICK), "{voters} voters");
     }
+}
+
+#[test]
+fn followers_leave_together_although_the_probes_of_one_were_lost() {
+    let mut c = ensemble(3, 0, 10 * TICK);
+    let conn = c.client(1);
+    c.partition(&[3], &[1, 2]);
+    c.partitioned.extend([(1, 2), (2, 1)]);
+    wait(&mut c, 3 * TICK / 2);
+    // Only the first probes are lost. Then server 2 probes alone.
+    c.partitioned.truncate(4);
+    let (from, state, zxid) = (ServerId(2), PeerState::Looking, Zxid::NONE);
+    let probe = Notification {
+        state,
+        leader: ServerId(i64::MIN),
+        zxid,
+        round: 1,
+        peer_epoch: Epoch(0),
+        version: 2,
+        config: None,
+    };
+    c.input(1, Input::Peer(ZabInput::Notification { from, notification: probe }));
+    c.run_until("delivery", Cluster::is_idle);
+    assert_eq!((c.mode(1), c.mode(2)), (Mode::Looking, Mode::Looking));
+    c.run_until("the next leader", |c| c.mode(1) == Mode::Follower);
+    assert_eq!(c.got(1, conn), []);
 }
 
 #[test]

@@ -4,6 +4,7 @@ use oxkeeper_proto::election::{Notification, PeerState};
 use oxkeeper_types::{Millis, ServerId, Zxid};
 
 use super::{Role, Zab};
+use crate::core::Verdict;
 use crate::output::Output;
 
 impl Zab {
@@ -62,6 +63,10 @@ impl Zab {
             }
             Role::Following(follower) if self.core.quorums().is_voter(from) => {
                 let verdict = follower.on_peer_state(&self.core, now, from, is_looking, leader);
+                if matches!(verdict, Verdict::Over(_)) && !self.core.election.observes() {
+                    // Its earlier probes may have been lost, and the others follow it only if they have seen one.
+                    self.core.election.ask(|voter| self.core.probers.contains(&voter), out);
+                }
                 self.settle(now, verdict, out);
             }
             Role::Following(_) => {}
