@@ -392,6 +392,8 @@ impl Election {
     /// Handles the vote of another LOOKING server (EL036 to EL040).
     fn on_vote(&mut self, now: Millis, from: ServerId, n: &Notification, out: &mut Vec<Output>) -> Option<Elected> {
         let Phase::Looking(looking) = &mut self.phase else { unreachable!("only called while looking") };
+        // It has left the leader that it reported before, and must not complete that leader's quorum.
+        looking.settled.withdraw(from);
         if looking.initial.zxid == Zxid::NONE {
             return None;
         }

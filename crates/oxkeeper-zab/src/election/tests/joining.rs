@@ -21,6 +21,14 @@ fn late_joiner_needs_quorum_including_leader() {
 }
 
 #[test]
+fn voter_that_has_left_its_leader_no_longer_counts_for_it() {
+    let mut one = One::of(4, members(4, 3, ""));
+    assert_eq!(one.hear(1, note(Following, 2, zxid(1, 5), 9, 2)), None);
+    assert_eq!(one.hear(1, note(Looking, 1, zxid(2, 7), 10, 2)), None);
+    assert_eq!(one.hear(2, note(Leading, 2, zxid(1, 5), 9, 2)), None, "the leader is alone");
+}
+
+#[test]
 fn rounds_and_zxids_of_a_stable_ensemble_may_differ_but_not_the_epoch() {
     let mut one = One::of(5, members(5, 5, ""));
     assert_eq!(one.hear(3, note(Leading, 3, zxid(1, 7), 9, 2)), None);
