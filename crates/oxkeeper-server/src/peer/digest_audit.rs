@@ -5,7 +5,7 @@
 
 use super::history_gate::KEEPS_A_COPY;
 use super::shared::PeerShared;
-use crate::shared::member_history::{Repair, position_of};
+use crate::shared::member_history::{MemberState, Repair, position_of};
 use oxkeeper_machine::sync::atomic::AtomicBool;
 use oxkeeper_machine::sync::atomic::Ordering::{Relaxed, SeqCst};
 use oxkeeper_machine::time::{Duration, Instant};
@@ -42,7 +42,9 @@ impl PeerShared {
     }
 
     pub(crate) fn on_digest_mismatch(&self) {
-        self.suspicion.has_mismatch.store(true, SeqCst);
+        if !self.suspicion.has_mismatch.swap(true, SeqCst) {
+            self.server.history.member.update(MemberState::forget_terms);
+        }
         self.suspect_digest(true);
     }
 

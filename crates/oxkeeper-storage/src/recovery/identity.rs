@@ -245,7 +245,7 @@ pub fn reconcile(
         return record;
     }
     record.committed = record.committed.min(*last);
-    record.terms.retain(|term| term.after <= *last);
+    record.terms.retain(|term| term.after <= *last && report.digest_mismatch.is_none());
     let standalone = record.terms.last().filter(|term| term.kind == TermKind::Standalone).copied();
     if epochs.is_none() {
         let origin = Position { zxid: *last, digest: tree.digest() };

@@ -241,6 +241,11 @@ impl MemberState {
         true
     }
 
+    /// The tree is not what the terms describe, so they must not justify deleting its files.
+    pub fn forget_terms(&mut self) {
+        self.record.terms.clear();
+    }
+
     pub fn on_healed(&mut self) {
         self.is_degraded = false;
     }
