@@ -221,7 +221,7 @@ fn is_out_of_descriptors(error: &io::Error) -> bool {
 
 fn io_advice(action: &str, error: &io::Error) -> &'static str {
     match error.kind() {
-        _ if action == crate::recovery::identity::PAIRING_ACTION => "Nothing was changed",
+        _ if action == crate::recovery::pairing::PAIRING_ACTION => "Nothing was changed",
         _ if is_out_of_descriptors(error) => "Raise the open file limit (ulimit -n, or LimitNOFILE under systemd)",
         io::ErrorKind::ResourceBusy if action == "lock" => {
             "Stop that server, or give each server its own dataDir and dataLogDir"

@@ -45,7 +45,7 @@ pub const MUTANTS: &[Mutant] = &[
         name: "starts-without-its-logs",
         what: "a server starts, and writes, although its dataLogDir is not mounted",
         like: "",
-        edits: &[("storage/src/recovery/identity.rs", "expects_log_dir(disk, dirs, record.as_ref())?", "false")],
+        edits: &[("storage/src/recovery/pairing.rs", "expects_log_dir(disk, dirs, record.as_ref())?", "false")],
     },
     Mutant {
         name: "restore-keeps-identity",

@@ -3,17 +3,19 @@
 //! A separate `dataLogDir` gets a `.dataDir` file, by which the two directories recognise each other.
 
 use crate::disk::{Disk, read_all};
-use crate::epoch_file::{read_epoch, replace_file};
+use crate::epoch_file::replace_file;
 use crate::error::{StorageError, StorageResult};
 use crate::last_synced::LastSynced;
-use crate::names::{CURRENT_EPOCH, Dirs, list_logs, list_snapshots};
-use crate::recover::{Epochs, RecoverOptions, Recovered};
+use crate::names::{Dirs, list_logs, list_snapshots};
+use crate::recover::{Epochs, Recovered};
 use crate::recovery::degraded::is_bad_medium;
 use oxkeeper_types::history::{HistoryId, Identity, Position, TERMS_MAX, Term, TermKind};
 use oxkeeper_types::{Epoch, ServerId, Zxid};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::Path;
+
+pub use super::pairing::{check_pairing, is_pairing_error};
 
 pub const HISTORY_FILE: &str = ".history";
 pub const PAIRING_FILE: &str = ".dataDir";
@@ -31,6 +33,8 @@ pub struct HistoryRecord {
     /// Another program may have written the transactions after this zxid, so `terms` proves nothing about them.
     pub unverified_after: Option<Zxid>,
     pub is_trusted: bool,
+    /// The operator has decided that this history wins. It lasts until the member serves, or meets a quorum that does.
+    pub is_chosen: bool,
     pub has_log_dir: bool,
     /// The voters of the last leader that this member served with.
     pub voters: BTreeSet<ServerId>,
@@ -67,7 +71,7 @@ impl HistoryRecord {
         HistoryRecord { identity, epoch: current, ..HistoryRecord::default() }
     }
 
-    fn pairing(&self) -> String {
+    pub(super) fn pairing(&self) -> String {
         let cluster = self.identity.map(|identity| format!("{:x}", identity.id.cluster));
         format!("directory={:x}\ncluster={}\n", self.directory, cluster.unwrap_or_default())
     }
@@ -80,6 +84,7 @@ impl HistoryRecord {
             format!("history={id}\norigin={:x}:{:x}\nconfirmed={confirmed}\n", origin.zxid.0, origin.digest)
         });
         text.extend(self.unverified_after.map(|after| format!("unverified={:x}\n", after.0)));
+        text.extend(self.is_chosen.then_some("chosen=true\n"));
         text += &format!(
             "directory={directory:x}\nepoch={:x}\ncommitted={:x}\ntrusted={is_trusted}\nlogDir={has_log_dir}\n\
              voters={}\npeers={}\nterms={}\n",
@@ -116,6 +121,7 @@ impl HistoryRecord {
             committed: Zxid(number("committed")?),
             unverified_after: number("unverified").map(Zxid),
             is_trusted: flag("trusted")?,
+            is_chosen: flag("chosen").unwrap_or(false),
             has_log_dir: flag("logDir")?,
             voters: list("voters")?.map(|item| numbers(item).map(|[id]| ServerId(id))).collect::<Option<_>>()?,
             peers: list("peers")?.map(peer).collect::<Option<_>>()?,
@@ -124,7 +130,7 @@ impl HistoryRecord {
     }
 }
 
-fn value<'a>(text: &'a str, key: &str) -> Option<&'a str> {
+pub(super) fn value<'a>(text: &'a str, key: &str) -> Option<&'a str> {
     text.lines().find_map(|line| line.strip_prefix(key)?.strip_prefix('='))
 }
 
@@ -135,7 +141,7 @@ fn numbers<const N: usize>(text: &str) -> Option<[i64; N]> {
 }
 
 /// An unreadable sector reads as an empty file.
-fn read_text(disk: &dyn Disk, path: &Path) -> StorageResult<Option<String>> {
+pub(super) fn read_text(disk: &dyn Disk, path: &Path) -> StorageResult<Option<String>> {
     match read_all(disk, path) {
         Ok(bytes) => Ok(Some(String::from_utf8_lossy(&bytes).into_owned())),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
@@ -164,62 +170,8 @@ pub fn has_data(disk: &dyn Disk, dirs: &Dirs) -> StorageResult<bool> {
     Ok(has_snapshot || has_logs(disk, dirs)?)
 }
 
-fn has_logs(disk: &dyn Disk, dirs: &Dirs) -> StorageResult<bool> {
+pub(super) fn has_logs(disk: &dyn Disk, dirs: &Dirs) -> StorageResult<bool> {
     Ok(disk.is_dir(&dirs.logs) && !list_logs(disk, &dirs.logs)?.is_empty())
-}
-
-/// Fails if one of `dataDir` and `dataLogDir` is not mounted, or belongs to another ensemble. Changes nothing.
-pub fn check_pairing(disk: &dyn Disk, dirs: &Dirs, options: &RecoverOptions) -> StorageResult<()> {
-    let has_snapshots = disk.is_dir(&dirs.snapshots) && !list_snapshots(disk, &dirs.snapshots)?.is_empty();
-    let record = if has_snapshots { HistoryRecord::load(disk, &dirs.snapshots)? } else { None };
-    let pairing = if dirs.are_one() { None } else { read_text(disk, &dirs.logs.join(PAIRING_FILE))? };
-    let (snapshots, logs) = (dirs.snapshots.display(), dirs.logs.display());
-    let problem = match (has_snapshots, has_logs(disk, dirs)?, pairing) {
-        (true, false, None) if expects_log_dir(disk, dirs, record.as_ref())? => format!(
-            "this server kept its transaction logs in a separate dataLogDir, but {logs} is empty. Mount that volume, or \
-             correct dataLogDir. If the logs are lost, `oxkeeper rejoin ZOO_CFG` copies the ensemble's data, and \
-             `oxkeeper verify ZOO_CFG` shows how to continue from the snapshot"
-        ),
-        (false, true, Some(_)) if !disk.exists(&dirs.snapshots.join(HISTORY_FILE)) && !options.trust_empty_snapshot => {
-            format!(
-                "{logs} holds transaction logs, but {snapshots} is empty. Mount that volume, or correct dataDir. If the \
-                 snapshots are lost, `oxkeeper rejoin ZOO_CFG` copies the ensemble's data"
-            )
-        }
-        (true, true, Some(theirs)) if record.is_some_and(|record| is_foreign(&record.pairing(), &theirs)) => format!(
-            "the snapshots in {snapshots} and the logs in {logs} belong to different ensembles. Check dataDir, \
-             dataLogDir and their mounts"
-        ),
-        _ => return Ok(()),
-    };
-    Err(StorageError::io(PAIRING_ACTION, &dirs.snapshots, io::Error::other(problem)))
-}
-
-pub(crate) const PAIRING_ACTION: &str = "start from";
-
-/// Whether [`check_pairing`] returned this error.
-pub fn is_pairing_error(error: &StorageError) -> bool {
-    matches!(error, StorageError::Io { action: PAIRING_ACTION, .. })
-}
-
-/// Before the first start of this release, only `.lastSynced` shows that there were logs; or, after ZooKeeper, a member that has
-/// had a leader but would start with an empty tree. ZooKeeper creates the log directory at every start.
-fn expects_log_dir(disk: &dyn Disk, dirs: &Dirs, record: Option<&HistoryRecord>) -> StorageResult<bool> {
-    match record {
-        Some(record) => Ok(record.has_log_dir),
-        None if dirs.are_one() => Ok(false),
-        None => Ok(LastSynced::load(disk, dirs)?.is_some_and(|synced| !synced.logs.is_empty())
-            || (!disk.is_dir(&dirs.logs)
-                && matches!(read_epoch(disk, &dirs.snapshots, CURRENT_EPOCH), Ok(Some(Epoch(1..))))
-                && !has_data(disk, dirs)?)),
-    }
-}
-
-/// Directories of one cluster may be mixed, because a restore by copying files does that.
-fn is_foreign(ours: &str, theirs: &str) -> bool {
-    let differs =
-        |key| value(ours, key).zip(value(theirs, key)).is_some_and(|(a, b)| a != b && !a.is_empty() && !b.is_empty());
-    differs("directory") && differs("cluster")
 }
 
 /// The record for data that has just been recovered. `random` must not return 0.
@@ -293,4 +245,10 @@ pub(crate) fn accept(disk: &dyn Disk, dirs: &Dirs, epochs: Option<Epochs>) -> St
         if has_data(disk, dirs)? { stored } else { HistoryRecord { epoch: stored.epoch, ..Default::default() } };
     let record = HistoryRecord { is_trusted: true, has_log_dir: !dirs.are_one(), peers: BTreeMap::new(), ..stored };
     record.store(disk, dirs)
+}
+
+/// Records that the other members are to adopt these files, which must have been accepted.
+pub(crate) fn choose(disk: &dyn Disk, dirs: &Dirs) -> StorageResult<()> {
+    let stored = HistoryRecord::load(disk, &dirs.snapshots)?.unwrap_or_default();
+    HistoryRecord { is_chosen: true, is_trusted: true, ..stored }.store(disk, dirs)
 }

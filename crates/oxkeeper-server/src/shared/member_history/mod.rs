@@ -39,6 +39,8 @@ pub(crate) struct MemberHistory {
     pub refused_messages: AtomicU64,
     pub divergences: AtomicU64,
     pub copies_kept: AtomicU64,
+    /// Why this member does not vote, and the commands that would end that.
+    pub advice: Mutex<Option<String>>,
 }
 
 impl fmt::Debug for MemberHistory {
