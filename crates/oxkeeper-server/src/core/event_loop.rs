@@ -12,7 +12,7 @@ use crate::peer::outputs::Peers;
 use crate::persistence::disk_thread::DiskQueue;
 use crate::persistence::snapshot_thread::SnapshotJobs;
 use crate::shared::connection::handle::Notice;
-use crate::shared::core_queue::{Core, CoreEvent, CoreQueue};
+use crate::shared::core_queue::{Core, CoreEvent, CoreQueue, QueuedEvent};
 use crate::shared::history::ReceivedSnapshot;
 use crate::shared::member_history::Repair;
 use crate::shared::server_state::ServerState;
@@ -113,7 +113,7 @@ impl<R: CoreReplica + 'static> EventLoop<R> {
     }
 
     /// The prepared writes of all events go to the disk as one batch.
-    fn step_all(&mut self, events: &mut Vec<CoreEvent>) -> bool {
+    fn step_all(&mut self, events: &mut Vec<QueuedEvent>) -> bool {
         let serving = self.share.serving.clone();
         let state = serving.handover.read();
         let began = serving.clock.moment();
@@ -123,6 +123,13 @@ impl<R: CoreReplica + 'static> EventLoop<R> {
         let mut submitted_bytes = 0;
         let mut is_last = false;
         for event in events.drain(..) {
+            let event = match event {
+                QueuedEvent::Core(event) => event,
+                QueuedEvent::Replica(event) => {
+                    self.replica.handle(&state, now, event, &mut self.effects);
+                    continue;
+                }
+            };
             match event {
                 CoreEvent::Opened(link, request) => {
                     let conn = link.conn;
@@ -189,8 +196,6 @@ impl<R: CoreReplica + 'static> EventLoop<R> {
     fn open_mailboxes(&mut self, state: &State, now: Now) {
         let EventLoop { replica, effects, transfers, share, .. } = self;
         transfers.start(&share.queue.transfer, replica, state, now, effects);
-        let kills = take(&mut *lock(&share.serving.history.incidents.kills));
-        kills.into_iter().for_each(|session| replica.handle(state, now, Event::KillSession(session), effects));
     }
 
     /// Passes the events that precede a round's inputs. The oracle is read only now, after those inputs have arrived, so
@@ -432,6 +437,9 @@ impl<R: CoreReplica + 'static> EventLoop<R> {
 
 impl<R: CoreReplica + 'static> Core for EventLoop<R> {
     fn round(&mut self, events: &mut Vec<CoreEvent>) -> bool {
+        self.round_queued(&mut events.drain(..).map(Into::into).collect())
+    }
+    fn round_queued(&mut self, events: &mut Vec<QueuedEvent>) -> bool {
         let is_last = self.step_all(events);
         while self.replica.has_committed() && !self.share.queue.supervisor.is_halted() {
             self.apply();
@@ -508,9 +516,9 @@ mod tests {
             password: vec![0; 16],
             read_only: None,
         };
-        let mut events = vec![CoreEvent::Opened(Arc::new(link), request)];
+        let mut events = vec![CoreEvent::Opened(Arc::new(link), request).into()];
         core.step_all(&mut events);
-        events.push(CoreEvent::Input(Input::Persisted(Persisted::Log { through: Zxid(1) })));
+        events.push(CoreEvent::Input(Input::Persisted(Persisted::Log { through: Zxid(1) })).into());
         core.step_all(&mut events);
         core.apply();
         let (deadline, sessions) = core.replica.report().expiry.remove(0);
@@ -518,7 +526,7 @@ mod tests {
         while core.share.serving.clock.monotonic() < deadline + Millis(2 * TOUCH_DELAY_MS_MAX) {
             oxkeeper_machine::thread::sleep(Duration::from_millis(10));
         }
-        events.push(CoreEvent::Input(Input::Touched(sessions)));
+        events.push(CoreEvent::Input(Input::Touched(sessions)).into());
         core.step_all(&mut events);
         assert_eq!(core.replica.report().counters.sessions_expired, 0);
     }

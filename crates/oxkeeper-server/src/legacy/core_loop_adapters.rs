@@ -4,7 +4,7 @@ use crate::core::event_loop::{CoreShare, EventLoop};
 use crate::core::replica::CoreReplica;
 use crate::peer::outputs::Peers;
 use crate::persistence::snapshot_thread::SnapshotJobs;
-use crate::shared::core_queue::{Core, CoreEvent};
+use crate::shared::core_queue::{Core, CoreEvent, QueuedEvent};
 use oxkeeper_replica::report::{Report, WriteStats};
 use oxkeeper_replica::session::ExpiryBuckets;
 use oxkeeper_replica::transfer::{FinishedCommand, TransferError, TransferEvent, TransferGoal};
@@ -171,6 +171,9 @@ impl<R: StateMachine + 'static> CoreLoop<R> {
 impl<R: StateMachine + 'static> Core for CoreLoop<R> {
     fn round(&mut self, events: &mut Vec<CoreEvent>) -> bool {
         self.0.round(events)
+    }
+    fn round_queued(&mut self, events: &mut Vec<QueuedEvent>) -> bool {
+        self.0.round_queued(events)
     }
     fn next_deadline(&self) -> Millis {
         self.0.next_deadline()

@@ -16,7 +16,7 @@ use super::election_auth::{Exchanges, Purpose};
 use super::election_link::{ElectionLink, Heard, Stage};
 use super::lost_txns;
 use super::shared::PeerShared;
-use crate::shared::core_queue::{CoreEvent, to_core};
+use crate::shared::core_queue::{QueuedEvent, to_core};
 use crate::util::lock::lock;
 use liveness::put_notification;
 use oxkeeper_machine::net::{Registry, TcpStream};
@@ -74,7 +74,7 @@ pub struct Mesh {
     next_observer_id: i64,
     dials: u64,
     /// Events for the core, submitted once per wake-up.
-    out: Vec<CoreEvent>,
+    out: Vec<QueuedEvent>,
     /// Links with input left over from their last turn.
     again: Vec<usize>,
     exchanges: Exchanges,
@@ -579,7 +579,7 @@ impl Mesh {
     /// Submits the pending events to the core.
     pub fn report(&mut self) {
         if !self.out.is_empty() {
-            self.shared.core.leave_when_room(&mut self.out);
+            self.shared.core.enqueue_when_room(&mut self.out);
             self.shared.core.help();
         }
     }

@@ -33,7 +33,7 @@ fn report(shared: &PeerShared, link: LinkId, after: Zxid, read: StorageResult<Op
             link.allow(bytes);
         }
     }
-    shared.core.put_one(to_core(Input::HistoryRead { link, after, txns }));
+    shared.core.enqueue(to_core(Input::HistoryRead { link, after, txns }));
 }
 
 /// The durable transactions after `after`. `None` means that a snapshot must be sent: they exceed `snapshotSizeFactor`

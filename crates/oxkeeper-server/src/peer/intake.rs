@@ -10,7 +10,7 @@ use super::handshake::Handshake;
 use super::link::{PeerLink, Side};
 use super::shared::PeerShared;
 use super::snapshot_receiver::SnapshotReceiver;
-use crate::shared::core_queue::{CoreEvent, Inlet, to_core};
+use crate::shared::core_queue::{CoreEvent, Inlet, QueuedEvent, to_core};
 use crate::shared::hosting::{Guest, LoadMeter};
 use crate::util::lock::lock;
 use bytes::{Buf, Bytes, BytesMut};
@@ -185,7 +185,7 @@ struct FrameDecoder {
     buffer: BytesMut,
     /// The minimum length of `buffer` for a complete packet.
     wanted: usize,
-    events: Vec<CoreEvent>,
+    events: Vec<QueuedEvent>,
     /// A raw snapshot stream is being received.
     snapshot: Option<SnapshotReceiver>,
     /// The socket has a read timeout.
@@ -206,7 +206,7 @@ impl FrameDecoder {
             Ok(0) => Err("closed by the peer".into()),
             Ok(n) => {
                 let decoded = self.decode(shared, link).and_then(|()| self.update_timeout(shared, &link.socket));
-                shared.core.leave_when_room(&mut self.events);
+                shared.core.enqueue_when_room(&mut self.events);
                 self.was_filled = !link.socket.is_emptied(n, room);
                 self.buffer_bytes = self.buffer_bytes.max(4 * n).min(BUFFER_BYTES_MAX);
                 decoded.map(|()| n)
@@ -256,7 +256,7 @@ impl FrameDecoder {
             let rest = &stream[consumed..];
             self.buffer.extend_from_slice(rest);
             if self.snapshot.is_some() {
-                shared.core.leave_when_room(&mut self.events);
+                shared.core.enqueue_when_room(&mut self.events);
             }
             // After an incomplete packet, nothing more can be decoded.
             self.wanted = if self.snapshot.is_some() { 0 } else { wanted(rest) };
@@ -303,7 +303,7 @@ impl FrameDecoder {
         if snapshot.is_whole() {
             let snapshot = Box::new(snapshot.finish()?);
             shared.check_snapshot(&snapshot.tree)?;
-            self.events.push(CoreEvent::SnapshotReceived { link: link.id, snapshot });
+            self.events.push(CoreEvent::SnapshotReceived { link: link.id, snapshot }.into());
         } else {
             self.snapshot = Some(snapshot);
         }
@@ -312,7 +312,8 @@ impl FrameDecoder {
 }
 
 /// ACKs of proposals are cumulative, so the core needs only the last of a consecutive run.
-fn supersedes(packet: &Packet, previous: &CoreEvent) -> bool {
+fn supersedes(packet: &Packet, previous: &QueuedEvent) -> bool {
+    let QueuedEvent::Core(previous) = previous else { return false };
     let CoreEvent::Input(oxkeeper_replica::Input::Peer(Input::Packet { packet: previous, .. })) = previous else {
         return false;
     };

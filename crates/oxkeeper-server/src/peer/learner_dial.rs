@@ -48,7 +48,7 @@ pub(super) fn begin_at(shared: &Arc<PeerShared>, leader: ServerId, master: Optio
     let spawned = shared.core.supervisor.spawn(format!("dial-{}", leader.0), move || dial.run(pause));
     if let Err(error) = spawned {
         tracing::error!("cannot start a thread to connect to the leader: {error}");
-        unreachable.core.put_one(to_core(Input::LeaderUnreachable { leader }));
+        unreachable.core.enqueue(to_core(Input::LeaderUnreachable { leader }));
     }
 }
 
@@ -98,7 +98,7 @@ impl Dial {
                     self.leader.0,
                     list(&places)
                 );
-                self.shared.core.put_one(to_core(Input::LeaderUnreachable { leader: self.leader }));
+                self.shared.core.enqueue(to_core(Input::LeaderUnreachable { leader: self.leader }));
             }
             Err(_) => {}
         }
@@ -148,13 +148,13 @@ impl Dial {
         let side = Side::Learner(self.leader);
         let started = socket.set_nodelay(shared.options.learner_no_delay).and_then(|()| {
             link_threads::start(shared, link, socket, address, side, || {
-                shared.core.put_one(to_core(Input::LeaderConnected { link }));
+                shared.core.enqueue(to_core(Input::LeaderConnected { link }));
             })
         });
         drop(wanted);
         if let Err(error) = started {
             tracing::warn!("cannot set up the connection with the leader at {address}: {error}");
-            shared.core.put_one(to_core(Input::LeaderUnreachable { leader: self.leader }));
+            shared.core.enqueue(to_core(Input::LeaderUnreachable { leader: self.leader }));
         }
     }
 }

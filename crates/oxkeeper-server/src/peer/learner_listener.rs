@@ -70,7 +70,7 @@ impl Learners {
         let link = self.shared.next_link();
         let started = tuned.and_then(|()| {
             link_threads::start(&self.shared, link, socket, address, Side::Leader, || {
-                self.shared.core.put_one(to_core(Input::LearnerConnected { link }));
+                self.shared.core.enqueue(to_core(Input::LearnerConnected { link }));
             })
         });
         if let Err(error) = started {

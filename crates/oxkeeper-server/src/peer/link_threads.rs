@@ -137,6 +137,6 @@ fn finish(shared: &PeerShared, link: &PeerLink, why: &str) {
     }
     if link.end() {
         tracing::info!("the connection with {} has ended: {why}", link.peer());
-        shared.core.put_one(to_core(Input::LinkClosed { link: link.id }));
+        shared.core.enqueue(to_core(Input::LinkClosed { link: link.id }));
     }
 }

@@ -56,8 +56,8 @@ pub enum Who {
 }
 
 impl<E> Queue<E> {
-    fn append(&mut self, events: &mut Vec<E>) {
-        if self.state == State::Closed { events.clear() } else { self.events.append(events) }
+    fn append(&mut self, events: impl Iterator<Item = E>) {
+        if self.state == State::Closed { events.for_each(drop) } else { self.events.extend(events) }
     }
 }
 
@@ -73,6 +73,12 @@ impl<E> Combiner<E> {
     /// Queues `events`. Returns true if the caller now holds the role.
     #[must_use]
     pub fn put(&self, events: &mut Vec<E>, who: Who) -> bool {
+        self.put_all(events.drain(..), who)
+    }
+
+    /// Like [`Combiner::put`]. The iterator runs under the lock.
+    #[must_use]
+    pub(crate) fn put_all(&self, events: impl Iterator<Item = E>, who: Who) -> bool {
         let mut queue = self.lock();
         queue.append(events);
         self.assign(who, queue)
@@ -91,7 +97,7 @@ impl<E> Combiner<E> {
             queue = self.room.wait(queue).unwrap_or_else(|poisoned| poisoned.into_inner());
             queue.blocked -= 1;
         }
-        queue.append(events);
+        queue.append(events.drain(..));
         under_lock();
     }
 

@@ -13,13 +13,37 @@ use oxkeeper_machine::sync::mpsc::Sender;
 use oxkeeper_machine::sync::{Arc, Mutex, PoisonError, RwLock};
 use oxkeeper_machine::time::Duration;
 use oxkeeper_proto::quorum::Packet;
-use oxkeeper_replica::Input;
 use oxkeeper_replica::report::Report;
+use oxkeeper_replica::{Event, Input};
 use oxkeeper_types::limits::CORE_EVENTS_MAX;
 use oxkeeper_types::{ConnId, Millis};
 use oxkeeper_zab::LinkId;
 
-/// Everything that can wake the core.
+/// Everything that can wake the core. Create it with `into`, from a [`CoreEvent`] or from any [`Event`].
+#[non_exhaustive]
+pub enum QueuedEvent {
+    Core(CoreEvent),
+    /// Never an [`Event::Input`], which becomes a [`CoreEvent::Input`].
+    #[non_exhaustive]
+    Replica(Event),
+}
+
+impl From<CoreEvent> for QueuedEvent {
+    fn from(event: CoreEvent) -> QueuedEvent {
+        QueuedEvent::Core(event)
+    }
+}
+
+impl From<Event> for QueuedEvent {
+    fn from(event: Event) -> QueuedEvent {
+        match event {
+            Event::Input(input) => CoreEvent::Input(input).into(),
+            event => QueuedEvent::Replica(event),
+        }
+    }
+}
+
+/// A released exhaustive enum: new kinds belong in [`Event`] or [`QueuedEvent`].
 pub enum CoreEvent {
     /// A connect request, which registers the connection with the core.
     Opened(Arc<ConnectionHandle>, oxkeeper_proto::client::ConnectRequest),
@@ -54,6 +78,14 @@ pub trait Inlet: Send + Sync {
 pub trait Core: Send {
     /// Processes all `events` and applies what is committed. Returns true if the core has stopped.
     fn round(&mut self, events: &mut Vec<CoreEvent>) -> bool;
+    /// What the queue calls. By default it runs [`Core::round`], with a tick in place of each event that is no [`CoreEvent`].
+    fn round_queued(&mut self, events: &mut Vec<QueuedEvent>) -> bool {
+        let narrow = |event| match event {
+            QueuedEvent::Core(event) => event,
+            QueuedEvent::Replica(_) => CoreEvent::Input(Input::Tick),
+        };
+        self.round(&mut events.drain(..).map(narrow).collect())
+    }
     /// The next timer, on the monotonic clock.
     fn next_deadline(&self) -> Millis;
 }
@@ -68,7 +100,7 @@ pub struct CoreQueue {
     pub rounds: ReadBarrier<(usize, ConnId)>,
     /// The connection to the leader, if there is one.
     inlet: RwLock<Option<(LinkId, Arc<dyn Inlet>)>>,
-    combiner: Combiner<CoreEvent>,
+    combiner: Combiner<QueuedEvent>,
     pub(crate) transfer: TransferMailbox,
     pub(crate) supervisor: Supervisor,
     pub(crate) hosting: Hosting,
@@ -79,7 +111,7 @@ pub struct CoreQueue {
 struct Worker {
     core: Box<dyn Core>,
     /// A buffer reused by each round.
-    events: Vec<CoreEvent>,
+    events: Vec<QueuedEvent>,
 }
 
 impl CoreQueue {
@@ -92,16 +124,24 @@ impl CoreQueue {
     /// Queues `events` for the core thread or the current combiner.
     pub fn put(&self, events: &mut Vec<CoreEvent>) {
         if !events.is_empty() {
-            let has_role = self.combiner.put(events, Who::CoreThread);
-            assert!(!has_role, "the role must go to the core thread");
+            self.enqueue_all(events.drain(..));
         }
+    }
+    /// Like [`CoreQueue::put_one`], for any event.
+    pub(crate) fn enqueue(&self, event: impl Into<QueuedEvent>) {
+        self.enqueue_all([event]);
+    }
+    /// Like [`CoreQueue::put`], for any events.
+    pub(crate) fn enqueue_all(&self, events: impl IntoIterator<Item: Into<QueuedEvent>>) {
+        let has_role = self.combiner.put_all(events.into_iter().map(Into::into), Who::CoreThread);
+        assert!(!has_role, "the role must go to the core thread");
     }
     pub fn put_one(&self, event: CoreEvent) {
         self.put(&mut vec![event]);
     }
     /// Like [`CoreQueue::put`], but runs one round itself if the core is idle. The caller must hold no lock.
     pub fn put_and_work(&self, events: &mut Vec<CoreEvent>) {
-        if !events.is_empty() && self.combiner.put(events, Who::Bringer) {
+        if !events.is_empty() && self.combiner.put_all(events.drain(..).map(Into::into), Who::Bringer) {
             self.work(1);
         }
     }
@@ -114,10 +154,14 @@ impl CoreQueue {
     /// Queues events from a peer, blocking while [`CORE_EVENTS_MAX`] are pending so that TCP applies back-pressure.
     /// The caller must call [`CoreQueue::help`] once it has released its locks.
     pub fn leave_when_room(&self, events: &mut Vec<CoreEvent>) {
+        self.enqueue_when_room(&mut events.drain(..).map(Into::into).collect());
+    }
+    /// Like [`CoreQueue::leave_when_room`], for any events.
+    pub(crate) fn enqueue_when_room(&self, events: &mut Vec<QueuedEvent>) {
         if events.is_empty() {
             return;
         }
-        let commits = events.iter().any(CoreEvent::commits);
+        let commits = events.iter().any(|event| matches!(event, QueuedEvent::Core(event) if event.commits()));
         self.combiner.leave_when_room(events, CORE_EVENTS_MAX, || {
             if commits {
                 self.rounds.commit_arrived();
@@ -166,7 +210,7 @@ impl CoreQueue {
         let Some(Worker { core, events }) = worker.as_mut() else { return };
         for round in 1.. {
             self.combiner.take(events, || self.rounds.begin());
-            if core.round(events) {
+            if core.round_queued(events) {
                 return self.combiner.end();
             }
             if !self.combiner.goes_on(core.next_deadline(), round < rounds_max) {
@@ -177,6 +221,6 @@ impl CoreQueue {
 }
 
 /// Wraps a Zab input.
-pub(crate) fn to_core(input: oxkeeper_zab::Input) -> CoreEvent {
-    CoreEvent::Input(Input::Peer(input))
+pub(crate) fn to_core(input: oxkeeper_zab::Input) -> QueuedEvent {
+    CoreEvent::Input(Input::Peer(input)).into()
 }

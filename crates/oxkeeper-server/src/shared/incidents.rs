@@ -8,7 +8,7 @@ use crate::util::lock::lock;
 use crate::util::supervisor::Supervisor;
 use oxkeeper_incident::records::ClientRecord;
 use oxkeeper_machine::sync::atomic::{AtomicUsize, Ordering::Relaxed};
-use oxkeeper_machine::sync::{Arc, Mutex, Weak};
+use oxkeeper_machine::sync::{Arc, Weak};
 use oxkeeper_replica::auth::{self, user_names};
 use oxkeeper_replica::options::{AuthOptions, Options};
 use oxkeeper_types::address::socket_text;
@@ -44,8 +44,6 @@ pub(crate) struct Incidents {
     pub journal: Journal,
     /// Unset with `incidentCommands=false`.
     pub service: OnceLock<Weak<dyn QueryService>>,
-    /// Sessions that the core ends at its next queued tick.
-    pub kills: Mutex<Vec<SessionId>>,
     pub client_queries: QueryThreads,
     pub peer_queries: QueryThreads,
     pub http_queries: QueryThreads,

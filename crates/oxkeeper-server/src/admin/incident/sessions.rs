@@ -5,7 +5,6 @@ use super::parameters::Parameters;
 use super::{Error, ErrorKind, Notes, Result, SLICE_ITEMS, Service};
 use crate::observability::audit_log::{AdminOperation, AdminRequest};
 use crate::observability::journal::Kind;
-use crate::shared::core_queue::CoreEvent;
 use crate::shared::incidents::{Caller, address_text, identity_text};
 use crate::util::clock::Clock;
 use crate::util::lock::lock;
@@ -13,7 +12,7 @@ use oxkeeper_incident::records::ClientRecord;
 use oxkeeper_incident::time::parse_hex;
 use oxkeeper_machine::sync::atomic::Ordering::Relaxed;
 use oxkeeper_machine::time::{Duration, Instant};
-use oxkeeper_replica::Input;
+use oxkeeper_replica::Event;
 use oxkeeper_tree::{ListCursor, Tree, View, ViewNode};
 use oxkeeper_types::{Perms, ServerId, SessionId, path};
 use serde::{Deserialize, Serialize};
@@ -405,8 +404,7 @@ impl Service {
         loop {
             if start.elapsed() >= KILL_RETRY * attempts {
                 attempts += 1;
-                lock(&self.storage.history.incidents.kills).push(id);
-                self.reporter.core.put_one(CoreEvent::Input(Input::Tick));
+                self.reporter.core.enqueue(Event::KillSession(id));
             }
             let is_running = self.reporter.core.supervisor.sleep(KILL_POLL);
             match is_gone() {
