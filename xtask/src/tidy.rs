@@ -33,8 +33,8 @@ const EDGES: &[(&str, &[&str])] = &[
             "client", "incident", "launcher", "export",
         ],
     ),
-    // `tree` for the text of a quota, `incident` for times.
-    ("oxkeeper-cli", &["client", "recipes", "export", "incident", "config", "tree", "types"]),
+    // `tree` for the text of a quota, `incident` for times, `proto` for the commands in `sync` paths.
+    ("oxkeeper-cli", &["client", "recipes", "export", "incident", "config", "tree", "proto", "types"]),
     // `config` for the Commons CLI parser.
     ("oxkeeper-tools", &["config", "storage", "tree", "proto", "types"]),
     (

@@ -6,6 +6,7 @@
 
 pub mod client;
 pub mod election;
+pub mod extension;
 pub mod frame;
 pub mod jute;
 pub mod quorum;

@@ -3,6 +3,7 @@
 //! While the outputs of one Zab step are dispatched, Zab itself may already be several role changes ahead.
 
 use crate::clients::Upstream;
+use oxkeeper_proto::extension::capability::Capabilities;
 use oxkeeper_types::Millis;
 use oxkeeper_zab::{LinkId, RoleChange, Zab};
 use std::collections::BTreeMap;
@@ -66,8 +67,8 @@ impl Consensus {
     }
 
     /// Whether the peer on `link` has set any of these capability flags.
-    pub fn supports(&self, link: LinkId, flags: i32) -> bool {
-        self.versions.get(&link).is_some_and(|version| version & flags != 0)
+    pub fn supports(&self, link: LinkId, flags: Capabilities) -> bool {
+        self.versions.get(&link).is_some_and(|version| flags.any_in(*version))
     }
 
     /// Whether this server leads and `link` is one of its synchronised learners.

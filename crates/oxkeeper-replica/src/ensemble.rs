@@ -12,7 +12,6 @@ mod sessions;
 
 use crate::clients::{MOVED, Upstream};
 use crate::consensus::Consensus;
-use crate::extension::{self, Message, is_transfer_packet};
 use crate::failover::{DisconnectReason, Failover, MOVE_XID};
 use crate::input::Now;
 use crate::keeper;
@@ -22,9 +21,13 @@ use crate::pipeline::flight::{ClientSync, Flight, Origin, Proposed};
 use crate::pipeline::prep::{PrepRequest, Prepared};
 use crate::service::Service;
 use crate::session::Speaker;
-use crate::space::{self, DISK_FULL};
+use crate::space::DISK_FULL;
 use crate::step::Step;
 use crate::transfer::Transfer;
+use oxkeeper_proto::extension::capability::{
+    DISK_SPACE, FAILOVER, KEEPER_WRITES, LEASES, TRANSFER, TRUNCATES_ACROSS_EPOCHS,
+};
+use oxkeeper_proto::extension::message::{Message, is_transfer_packet};
 use oxkeeper_proto::quorum::{Forwarded, Packet, Revalidate};
 use oxkeeper_proto::txn::{Txn, TxnEntry, TxnHeader};
 use oxkeeper_tree::{ImageId, Tree};
@@ -203,20 +206,19 @@ impl Ensemble {
     /// Sets the capability flags in an outgoing handshake packet. An observer master relays neither leader transfers nor
     /// disk space reports, and Keeper's writes and leases only if its leader supports them.
     fn advertise_capabilities(&self, packet: &mut Packet) {
-        const FLAGS: i32 =
-            extension::TRANSFER | extension::FAILOVER | extension::LEASES | space::CAPABILITY | keeper::CAPABILITY;
+        let flags = TRANSFER | FAILOVER | LEASES | DISK_SPACE | KEEPER_WRITES;
         match packet {
             Packet::FollowerInfo { info, .. } | Packet::ObserverInfo { info, .. } => {
-                info.protocol_version |= FLAGS | oxkeeper_zab::TRUNCATES_ACROSS_EPOCHS;
+                info.protocol_version |= (flags | TRUNCATES_ACROSS_EPOCHS).bits();
             }
             Packet::LeaderInfo { protocol_version, .. } => {
-                if self.zab().leader_link().is_some_and(|leader| self.consensus.supports(leader, extension::LEASES)) {
-                    *protocol_version |= extension::LEASES;
+                if self.zab().leader_link().is_some_and(|leader| self.consensus.supports(leader, LEASES)) {
+                    *protocol_version |= LEASES.bits();
                 }
                 *protocol_version |= match keeper::leader_accepts_envelopes(&self.consensus) {
-                    _ if !self.consensus.is_learner() => FLAGS,
-                    Some(true) => extension::FAILOVER | keeper::CAPABILITY,
-                    _ => extension::FAILOVER,
+                    _ if !self.consensus.is_learner() => flags.bits(),
+                    Some(true) => (FAILOVER | KEEPER_WRITES).bits(),
+                    _ => FAILOVER.bits(),
                 };
             }
             _ => {}
@@ -434,8 +436,7 @@ impl Ensemble {
                 return false;
             }
             Packet::Request { request, .. }
-                if is_transfer_packet(packet)
-                    && self.consensus.supports(link, extension::TRANSFER | extension::FAILOVER) =>
+                if is_transfer_packet(packet) && self.consensus.supports(link, TRANSFER | FAILOVER) =>
             {
                 if !Message::decode(request).is_some_and(|message| self.on_message(cx, service, link, message)) {
                     let why = format!("malformed or unexpected leader transfer message of type {}", request.xid.0);

@@ -1,159 +1,23 @@
-//! The messages of leader transfer, failover and leases on the quorum port, and the capability flags that keep them from peers
-//! that would reject them.
+//! Sends the messages of leader transfer, failover and leases.
 
 use crate::clients::Clients;
 use crate::output::Outputs;
-use crate::transfer::TransferError;
-use oxkeeper_proto::quorum::{Forwarded, Packet};
-use oxkeeper_types::{Epoch, Millis, ServerId, SessionId, Xid, Zxid};
+use oxkeeper_proto::extension::message::{Message, SESSIONS_PER_MESSAGE, SessionList};
 use oxkeeper_zab::LinkId;
-use std::sync::Arc;
 
-/// Bits of the handshake's protocol version. ZooKeeper only checks that the version is at least 0x10000.
-pub(crate) const TRANSFER: i32 = 0x1;
-pub(crate) const FAILOVER: i32 = 0x2;
-pub(crate) use oxkeeper_zab::LEASES;
-/// The op of a REQUEST packet that carries a [`Message`]. The xid is its type, and the body a list of longs.
-const OP: i32 = 0x4f58_0001;
-/// Keeps a message below 1 KiB, whatever the peer's `jute.maxbuffer`.
-pub(crate) const SESSIONS_PER_MESSAGE: usize = 60;
+pub(crate) trait SendMessage {
+    fn send(self, link: LinkId, out: &mut Outputs);
+}
 
-/// Sessions with their negotiated timeouts.
-pub(crate) type SessionList = Vec<(SessionId, Millis)>;
-
-/// Whether the packet belongs to a leader transfer, a failover or a lease.
-pub fn is_transfer_packet(packet: &Packet) -> bool {
-    matches!(packet, Packet::Request { request, .. } if request.op == OP)
+impl SendMessage for Message {
+    fn send(self, link: LinkId, out: &mut Outputs) {
+        out.send_packet(link, self.encode());
+    }
 }
 
 /// Lists the global sessions that are connected to this server.
 pub(crate) fn send_sessions(message: fn(SessionList) -> Message, clients: &Clients, link: LinkId, out: &mut Outputs) {
     for chunk in clients.sessions().connected().chunks(SESSIONS_PER_MESSAGE) {
         message(chunk.iter().map(|c| (c.session, c.timeout)).collect()).send(link, out);
-    }
-}
-
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) enum Message {
-    // From a learner.
-    Request {
-        target: ServerId,
-    },
-    Alive {
-        attempt: i64,
-    },
-    /// The sessions connected to the learner.
-    Connected(SessionList),
-    /// The same after a hold, when the learner has closed the connections that the history shows to be stale.
-    Claim(SessionList),
-    Drained {
-        attempt: i64,
-        applied: Zxid,
-    },
-    /// Requests a lease. `sent` is on the learner's clock. All activity before `reported`, on the grantor's clock, has been
-    /// reported.
-    Renew {
-        sent: Millis,
-        reported: Millis,
-    },
-    /// Precedes a claim: the time for which each session stays alive without further activity.
-    Remaining(SessionList),
-    /// From a follower that is synchronising, and gets no PINGs: the time since it received LEADERINFO.
-    StillFollowing(Millis),
-    /// From an observer master: this observer has joined the epoch.
-    Joined(ServerId),
-    // From the leader.
-    /// `end` is on the learner's clock, and `sent` on the grantor's.
-    Grant {
-        end: Millis,
-        sent: Millis,
-    },
-    /// The leader has accepted the session's oldest `count` revalidations, whose responses wait for a commit.
-    SessionAlive {
-        session: SessionId,
-        count: usize,
-    },
-    /// The leader logs session moves. So did the leaders of all established epochs after `after`.
-    LogsMoves {
-        after: Epoch,
-    },
-    Refused {
-        target: ServerId,
-        error: TransferError,
-    },
-    Probe {
-        attempt: i64,
-    },
-    Pause {
-        attempt: i64,
-        target: ServerId,
-    },
-    Resume,
-    /// These sessions have since connected to another server.
-    Moved(Vec<SessionId>),
-    Switch {
-        target: ServerId,
-    },
-}
-
-impl Message {
-    /// Whether only peers with [`LEASES`] send it.
-    pub fn needs_leases(&self) -> bool {
-        use Message::{Grant, Joined, Remaining, Renew, SessionAlive, StillFollowing};
-        matches!(self, Renew { .. } | Grant { .. } | Remaining(_) | SessionAlive { .. } | StillFollowing(_) | Joined(_))
-    }
-
-    pub fn send(self, link: LinkId, out: &mut Outputs) {
-        let flatten = |sessions: SessionList| sessions.iter().flat_map(|(id, timeout)| [id.0, timeout.0]).collect();
-        let (kind, fields) = match self {
-            Message::Request { target } => (1, vec![target.0]),
-            Message::Alive { attempt } => (2, vec![attempt]),
-            Message::Connected(sessions) => (3, flatten(sessions)),
-            Message::Drained { attempt, applied } => (4, vec![attempt, applied.0]),
-            Message::Refused { target, error } => (5, vec![target.0, error as i64]),
-            Message::Probe { attempt } => (6, vec![attempt]),
-            Message::Pause { attempt, target } => (7, vec![attempt, target.0]),
-            Message::Resume => (8, Vec::new()),
-            Message::Moved(sessions) => (9, sessions.iter().map(|id| id.0).collect()),
-            Message::Switch { target } => (10, vec![target.0]),
-            Message::Claim(sessions) => (11, flatten(sessions)),
-            Message::LogsMoves { after } => (12, vec![after.0]),
-            Message::Renew { sent, reported } => (13, vec![sent.0, reported.0]),
-            Message::Grant { end, sent } => (14, vec![end.0, sent.0]),
-            Message::Remaining(sessions) => (15, flatten(sessions)),
-            Message::SessionAlive { session, count } => (16, vec![session.0, count as i64]),
-            Message::StillFollowing(after) => (17, vec![after.0]),
-            Message::Joined(observer) => (18, vec![observer.0]),
-        };
-        let body = fields.into_iter().flat_map(i64::to_be_bytes).collect();
-        let request = Forwarded { session: SessionId::NONE, xid: Xid(kind), op: OP, body };
-        out.send_packet(link, Packet::Request { request, auth: Arc::new([]) });
-    }
-
-    pub fn decode(request: &Forwarded) -> Option<Message> {
-        let long = |bytes: &[u8]| bytes.try_into().ok().map(i64::from_be_bytes);
-        let fields: Vec<i64> = request.body.chunks(8).map(long).collect::<Option<_>>()?;
-        let session = |pair: &[i64]| Some((SessionId(pair[0]), Millis(i32::try_from(*pair.get(1)?).ok()?.into())));
-        Some(match (request.xid.0, &fields[..]) {
-            (1, &[target]) => Message::Request { target: ServerId(target) },
-            (2, &[attempt]) => Message::Alive { attempt },
-            (3, pairs) => Message::Connected(pairs.chunks(2).map(session).collect::<Option<_>>()?),
-            (4, &[attempt, applied]) => Message::Drained { attempt, applied: Zxid(applied) },
-            (5, &[id, error]) => Message::Refused { target: ServerId(id), error: TransferError::from_number(error) },
-            (6, &[attempt]) => Message::Probe { attempt },
-            (7, &[attempt, target]) => Message::Pause { attempt, target: ServerId(target) },
-            (8, []) => Message::Resume,
-            (9, sessions) => Message::Moved(sessions.iter().copied().map(SessionId).collect()),
-            (10, &[target]) => Message::Switch { target: ServerId(target) },
-            (11, pairs) => Message::Claim(pairs.chunks(2).map(session).collect::<Option<_>>()?),
-            (12, &[after]) => Message::LogsMoves { after: Epoch(after) },
-            (13, &[sent, reported]) => Message::Renew { sent: Millis(sent), reported: Millis(reported) },
-            (14, &[end, sent]) => Message::Grant { end: Millis(end), sent: Millis(sent) },
-            (15, pairs) => Message::Remaining(pairs.chunks(2).map(session).collect::<Option<_>>()?),
-            (16, &[id, count]) => Message::SessionAlive { session: SessionId(id), count: count.try_into().ok()? },
-            (17, &[after]) => Message::StillFollowing(Millis(after)),
-            (18, &[observer]) => Message::Joined(ServerId(observer)),
-            _ => return None,
-        })
     }
 }

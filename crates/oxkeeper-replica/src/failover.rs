@@ -5,11 +5,13 @@
 
 use crate::clients::Clients;
 use crate::consensus::Consensus;
-use crate::extension::{self, Message};
+use crate::extension::{self, SendMessage};
 use crate::options::Options;
 use crate::output::Outputs;
 use crate::service::Service;
 use crate::step::Step;
+use oxkeeper_proto::extension::capability::{FAILOVER, LEASES, TRANSFER};
+use oxkeeper_proto::extension::message::{Message, SESSIONS_PER_MESSAGE};
 use oxkeeper_proto::txn::{Txn, TxnEntry};
 use oxkeeper_types::{Epoch, ErrorCode, Millis, ServerId, Xid, Zxid};
 use oxkeeper_zab::{LinkId, RoleChange, Zab, ZabOptions};
@@ -241,7 +243,7 @@ impl Failover {
 
     /// Precedes NEWLEADER, from a leader or an observer master.
     pub fn announce(&self, consensus: &Consensus, link: LinkId, out: &mut Outputs) {
-        if let Some(after) = self.logged_after.filter(|_| consensus.supports(link, extension::FAILOVER)) {
+        if let Some(after) = self.logged_after.filter(|_| consensus.supports(link, FAILOVER)) {
             Message::LogsMoves { after }.send(link, out);
         }
     }
@@ -259,7 +261,7 @@ impl Failover {
         }
         // A leader that logs no moves still remembers those of its own epoch.
         let is_next = now.epoch.0 == hold.left.epoch.0 + 1;
-        let takes_sessions = leader.is_none_or(|link| consensus.supports(link, extension::TRANSFER));
+        let takes_sessions = leader.is_none_or(|link| consensus.supports(link, TRANSFER));
         match self.logged_after {
             Some(after) if after > hold.left.epoch => return Err(DisconnectReason::Uncertain),
             None if !(is_next && takes_sessions) => return Err(DisconnectReason::Unsupported),
@@ -305,8 +307,8 @@ impl Failover {
             let list = if self.logged_after.is_some() { Message::Claim } else { Message::Connected };
             // The last reports of activity may have been lost with the link. A new leader renews every session anyway.
             let is_same_epoch = self.position.is_some_and(|now| now.epoch == hold.left.epoch);
-            if is_same_epoch && consensus.supports(upstream.link, extension::LEASES) {
-                for chunk in clients.sessions().remaining(cx.now.monotonic).chunks(extension::SESSIONS_PER_MESSAGE) {
+            if is_same_epoch && consensus.supports(upstream.link, LEASES) {
+                for chunk in clients.sessions().remaining(cx.now.monotonic).chunks(SESSIONS_PER_MESSAGE) {
                     Message::Remaining(chunk.to_vec()).send(upstream.link, cx.out);
                 }
             }

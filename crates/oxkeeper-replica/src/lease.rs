@@ -5,9 +5,11 @@
 
 use crate::clients::Clients;
 use crate::consensus::Consensus;
-use crate::extension::{LEASES, Message};
+use crate::extension::SendMessage;
 use crate::failover::FailoverEvent;
 use crate::step::Step;
+use oxkeeper_proto::extension::capability::LEASES;
+use oxkeeper_proto::extension::message::Message;
 use oxkeeper_types::limits::TOUCH_DELAY_MS_MAX;
 use oxkeeper_types::{Epoch, Millis, ServerId};
 use oxkeeper_zab::{LinkId, Standing, ZabOptions};

@@ -25,6 +25,7 @@ use crate::watch::WatchTable;
 use bytes::Bytes;
 use oxkeeper_proto::client::ConnectRequest;
 use oxkeeper_proto::client::keeper::is_envelope;
+use oxkeeper_proto::extension::command::MoveLeader;
 use oxkeeper_proto::jute::Writer;
 use oxkeeper_types::persist::{Persist, Persisted};
 use oxkeeper_types::{ConnId, Millis, OpCode, SessionId, Zxid};
@@ -277,7 +278,7 @@ impl Replica {
 
     /// A sync may carry the `move-leader` command.
     fn on_sync_request(&mut self, cx: &mut Step, mut request: Submitted) {
-        if let Some(target) = command::parse(&request.body) {
+        if let Some(MoveLeader(target)) = MoveLeader::parse(&request.body) {
             let result = match command::authorise(cx.tree, &self.service, &request) {
                 Ok(()) => self.request_transfer(cx.now, TransferGoal::Server(target), Some(&request), cx.out),
                 Err(error) => Some(Err(error)),

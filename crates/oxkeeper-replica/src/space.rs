@@ -7,30 +7,23 @@
 use crate::consensus::Consensus;
 use crate::output::Outputs;
 use crate::step::Step;
-use bytes::Bytes;
 use oxkeeper_proto::client::MultiOp;
 use oxkeeper_proto::client::keeper::{Write, Writes};
+use oxkeeper_proto::extension::capability::DISK_SPACE;
+use oxkeeper_proto::extension::message::SpaceReport;
 use oxkeeper_proto::quorum::{Forwarded, Packet};
-use oxkeeper_types::{ErrorCode, Millis, OpCode, ServerId, SessionId, Xid};
+use oxkeeper_types::{ErrorCode, Millis, OpCode, ServerId};
 use oxkeeper_zab::{LinkId, Zab, ZabReport};
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+
+pub use oxkeeper_proto::extension::message::is_space_packet;
 
 /// Every client since ZooKeeper 3.4 knows this code. `QuotaExceeded` would end the connection thread of kazoo before 2.10.
 pub(crate) const DISK_FULL: ErrorCode = ErrorCode::NotReadOnly;
 
-/// A bit of the handshake's protocol version, as for leader transfers.
-pub(crate) const CAPABILITY: i32 = 0x10;
-/// The op of a REQUEST packet whose xid is 1 for "full" and 0 for "has room".
-const OP: i32 = 0x4f58_0010;
 /// Disks tend to fill together, so a full leader waits for its followers' reports before it transfers its role.
 const TRANSFER_DELAY: Millis = Millis(500);
 const TRANSFER_RETRY: Millis = Millis(5000);
-
-/// Whether the packet reports on disk space.
-pub fn is_space_packet(packet: &Packet) -> bool {
-    matches!(packet, Packet::Request { request, .. } if request.op == OP)
-}
 
 #[derive(Debug, Default)]
 pub(crate) struct DiskSpace {
@@ -65,7 +58,7 @@ impl DiskSpace {
 
     pub fn on_handshake(&mut self, zab: &Zab, link: LinkId, protocol_version: i32) {
         self.peers.retain(|link, _| zab.has_link(*link));
-        if protocol_version & CAPABILITY != 0 {
+        if DISK_SPACE.any_in(protocol_version) {
             self.peers.insert(link, Peer::default());
         }
     }
@@ -77,10 +70,10 @@ impl DiskSpace {
     }
 
     pub fn on_report(&mut self, link: LinkId, request: &Forwarded) -> Result<(), String> {
-        let report @ (0 | 1) = request.xid.0 else {
+        let Some(report) = SpaceReport::decode(request) else {
             return Err(format!("disk space report {}: expected 0 or 1", request.xid.0));
         };
-        self.peers.entry(link).and_modify(|peer| peer.received_full = report == 1);
+        self.peers.entry(link).and_modify(|peer| peer.received_full = report.is_full);
         Ok(())
     }
 
@@ -129,8 +122,7 @@ impl DiskSpace {
     fn report(&mut self, link: LinkId, is_full: bool, out: &mut Outputs) {
         if let Some(peer) = self.peers.get_mut(&link).filter(|peer| peer.sent_full != is_full) {
             peer.sent_full = is_full;
-            let request = Forwarded { session: SessionId::NONE, xid: Xid(is_full.into()), op: OP, body: Bytes::new() };
-            out.send_packet(link, Packet::Request { request, auth: Arc::new([]) });
+            out.send_packet(link, SpaceReport { is_full }.encode());
         }
     }
 }

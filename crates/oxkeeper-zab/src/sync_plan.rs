@@ -4,13 +4,14 @@
 //! Invariant: two histories that share a zxid are equal up to it. A zxid is proposed once, by its epoch's only leader, to
 //! followers that hold everything before it.
 
+use oxkeeper_proto::extension::capability;
 use oxkeeper_types::Zxid;
 use oxkeeper_types::persist::TxnBytes;
 
 use crate::history::History;
 
 /// A bit of a learner's protocol version: it prefers TRUNC to SNAP even if a later epoch follows the truncation point.
-pub const TRUNCATES_ACROSS_EPOCHS: i32 = 0x4;
+pub const TRUNCATES_ACROSS_EPOCHS: i32 = capability::TRUNCATES_ACROSS_EPOCHS.bits();
 
 /// How a synchronisation starts. The remaining committed transactions follow as PROPOSAL and COMMIT pairs.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -5,6 +5,8 @@ use crate::command::Command;
 use crate::failure::{Failure, Outcome};
 use crate::shell::Shell;
 use oxkeeper_client::{ClientError, call};
+use oxkeeper_proto::extension::command::MoveLeader;
+use oxkeeper_types::ServerId;
 
 pub const COMMAND: Command = Command {
     usage: "id",
@@ -21,19 +23,18 @@ async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
         Failure::new(format!("The server ID must be a number, got {word:?}. The config command lists the servers."))
     })?;
     // The server replaces the path of this sync with the result. One without the feature echoes it.
-    let request = format!("move-leader {id}");
+    let request = MoveLeader(ServerId(id)).path();
     let mut response = shell.client().call(call::sync(&request)).await;
     // A new leader with leaderServes=no disconnects its clients. The command is idempotent.
     if matches!(response, Err(ClientError::ConnectionLost { .. })) {
         response = shell.client().call(call::sync(&request)).await;
     }
     let response = response.map_err(|error| Failure::of(error, ""))?;
-    if response == "ok" {
-        shell.printer.out(&format!("Server {id} is the leader"));
-        return Ok(());
-    }
     let unsupported =
         "this server runs ZooKeeper or an older Oxkeeper; stopping the leader starts an ordinary election";
-    let reason = response.strip_prefix("error: ").unwrap_or(unsupported);
+    let Err(reason) = MoveLeader::parse_result(&response).unwrap_or(Err(unsupported)) else {
+        shell.printer.out(&format!("Server {id} is the leader"));
+        return Ok(());
+    };
     Err(Failure::new(format!("Cannot move the leader to server {id}: {}", reason.escape_debug())))
 }

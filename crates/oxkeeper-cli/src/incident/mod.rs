@@ -12,6 +12,7 @@ use crate::signals::Signals;
 use crate::terminal::escaped;
 use oxkeeper_client::{ClientError, OpCode, call};
 use oxkeeper_incident::time::{Since, time_text};
+use oxkeeper_proto::extension::command::IncidentQuery;
 use serde_json::Value;
 use std::time::Duration;
 
@@ -58,7 +59,7 @@ impl Query {
 
     pub async fn send(&self, shell: &Shell) -> Result<Value, Failure> {
         let parameters = form_urlencoded::Serializer::new(String::new()).extend_pairs(&self.parameters).finish();
-        let request = format!("query {}?{parameters}", self.name);
+        let request = IncidentQuery::path(self.name, &parameters);
         // The result replaces the path of this sync. A server without the feature echoes it.
         let body = [&(request.len() as u32).to_be_bytes(), request.as_bytes()].concat();
         let send = || shell.client().call(call::raw(OpCode::Sync, "", body.clone()));

@@ -1,7 +1,7 @@
 //! Connects the decisions of `failover` and `transfer` to Zab and the clients.
 
 use super::Ensemble;
-use crate::extension::Message;
+use crate::extension::SendMessage;
 use crate::failover::{DisconnectReason, hold_max};
 use crate::input::{self, Now, Submitted};
 use crate::output::Outputs;
@@ -9,6 +9,7 @@ use crate::service::Service;
 use crate::step::Step;
 use crate::transfer::{Action, TransferGoal, TransferResult};
 use crate::watch::WatchTable;
+use oxkeeper_proto::extension::message::Message;
 use oxkeeper_zab::{Event, Input, LinkId};
 
 impl Ensemble {

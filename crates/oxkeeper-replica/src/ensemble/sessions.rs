@@ -1,11 +1,13 @@
 //! Connects session resumption and leases to the quorum packets.
 
 use super::Ensemble;
-use crate::extension::{LEASES, Message};
+use crate::extension::SendMessage;
 use crate::pipeline::flight::Origin;
 use crate::service::Service;
 use crate::session::Speaker;
 use crate::step::Step;
+use oxkeeper_proto::extension::capability::LEASES;
+use oxkeeper_proto::extension::message::Message;
 use oxkeeper_proto::quorum::{Packet, Revalidate};
 use oxkeeper_types::{Millis, SessionId, Zxid};
 use oxkeeper_zab::{Event, LinkId};

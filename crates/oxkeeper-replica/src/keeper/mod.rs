@@ -14,18 +14,15 @@ pub(crate) use write::{prepare, write_reply};
 use crate::consensus::Consensus;
 use bytes::Bytes;
 use oxkeeper_proto::client::keeper::{NOT_AN_ENVELOPE, open_envelope};
+use oxkeeper_proto::extension::capability::KEEPER_WRITES;
 use oxkeeper_proto::quorum::Packet;
 use oxkeeper_types::OpCode;
 use oxkeeper_zab::LinkId;
 
-/// A bit of the handshake's protocol version. A leader or observer master that sets it accepts envelopes. A learner that
-/// sets it forwards no client's imitation of one.
-pub(crate) const CAPABILITY: i32 = 0x20;
-
 /// Whether this server's leader accepts envelopes, or `None` if it has no leader.
 pub(crate) fn leader_accepts_envelopes(consensus: &Consensus) -> Option<bool> {
     match consensus.zab().leader_link() {
-        Some(link) => Some(consensus.supports(link, CAPABILITY)),
+        Some(link) => Some(consensus.supports(link, KEEPER_WRITES)),
         None => consensus.is_leading().then_some(true),
     }
 }
@@ -36,7 +33,7 @@ pub(crate) fn disarm_imitation(consensus: &Consensus, link: LinkId, packet: &mut
     if let Packet::Request { request, .. } = packet
         && request.op == OpCode::Multi.number()
         && open_envelope(&request.body).is_some()
-        && !consensus.supports(link, CAPABILITY)
+        && !consensus.supports(link, KEEPER_WRITES)
     {
         request.body = Bytes::from_static(NOT_AN_ENVELOPE);
     }

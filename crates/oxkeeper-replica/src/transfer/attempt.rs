@@ -3,9 +3,11 @@
 use super::{TransferError, TransferGoal};
 use crate::clients::Clients;
 use crate::consensus::Consensus;
-use crate::extension::{Message, SESSIONS_PER_MESSAGE, TRANSFER};
+use crate::extension::SendMessage;
 use crate::output::Outputs;
 use crate::session::Speaker;
+use oxkeeper_proto::extension::capability::TRANSFER;
+use oxkeeper_proto::extension::message::{Message, SESSIONS_PER_MESSAGE};
 use oxkeeper_types::{Millis, ServerId, SessionId, Zxid};
 use oxkeeper_zab::{LearnerReport, LinkId, Zab};
 use std::collections::{BTreeMap, BTreeSet};

@@ -1,21 +1,14 @@
-//! The `move-leader` command, with which a client requests a transfer.
-//!
-//! A client sends a `sync` whose path is `move-leader ID`, which is no valid znode path. The response carries `ok` or
-//! `error: REASON` in place of the path. A server without this feature echoes the request and does nothing.
+//! The [`MoveLeader`] command, with which a client requests a transfer.
 
 use super::{FinishedCommand, TransferError, TransferResult};
 use crate::auth;
 use crate::input::Submitted;
 use crate::output::Signals;
 use crate::service::Service;
-use oxkeeper_proto::jute::{Reader, Writer};
+use oxkeeper_proto::extension::command::MoveLeader;
+use oxkeeper_proto::jute::Writer;
 use oxkeeper_tree::Tree;
 use oxkeeper_types::{Perms, ServerId};
-
-/// The target, if the body of this `sync` is the command.
-pub(crate) fn parse(body: &[u8]) -> Option<ServerId> {
-    Reader::unbounded(body).required_string().ok()?.strip_prefix("move-leader ")?.parse().ok().map(ServerId)
-}
 
 pub(crate) fn authorise(tree: &Tree, service: &Service, command: &Submitted) -> Result<(), TransferError> {
     service.clients.sessions().session_of(command.conn).ok_or(TransferError::Interrupted)?;
@@ -29,7 +22,7 @@ pub(crate) fn authorise(tree: &Tree, service: &Service, command: &Submitted) -> 
 /// Turns the command into an ordinary `sync`, whose response echoes the result in request order.
 pub(crate) fn set_result(command: &mut Submitted, target: ServerId, result: TransferResult, signals: &mut Signals) {
     let (mut body, result) = (Vec::new(), result.map(drop));
-    Writer::new(&mut body).string(&result.map_or_else(|error| format!("error: {error}"), |()| "ok".to_owned()));
+    Writer::new(&mut body).string(&MoveLeader::result_text(result));
     command.body = body.into();
     let (session, auth) = (command.session, command.auth.clone());
     signals.finished_commands.push(FinishedCommand { session, auth, target, result });

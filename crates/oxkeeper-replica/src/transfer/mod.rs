@@ -6,11 +6,10 @@
 
 mod attempt;
 pub(crate) mod command;
-mod error;
 mod event;
 mod protocol;
 
-pub use crate::extension::is_transfer_packet;
-pub use error::TransferError;
 pub use event::{FinishedCommand, TransferEvent, TransferGoal, TransferResult};
+pub use oxkeeper_proto::extension::TransferError;
+pub use oxkeeper_proto::extension::message::is_transfer_packet;
 pub(crate) use protocol::{Action, Transfer};

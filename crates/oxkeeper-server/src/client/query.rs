@@ -10,8 +10,9 @@ use crate::shared::incidents::Caller;
 use crate::util::lock::lock;
 use oxkeeper_machine::sync::{Arc, Mutex};
 use oxkeeper_proto::client::ReplyHeader;
+use oxkeeper_proto::extension::command::IncidentQuery;
 use oxkeeper_proto::frame;
-use oxkeeper_proto::jute::{Reader, Writer};
+use oxkeeper_proto::jute::Writer;
 use oxkeeper_types::{OpCode, Zxid};
 
 const BUSY: &[u8] = br#"{"error":"too many incident queries are in progress on this server; try again"}"#;
@@ -23,7 +24,7 @@ impl Connection {
     /// `None` if this sync is no query. Otherwise, whether the request is complete.
     #[cold]
     pub(super) fn take_query(&mut self, port: &ClientPort, request: &Request, out: &mut Vec<u8>) -> Option<bool> {
-        let query = Reader::unbounded(request.body).buffer().ok()??.strip_prefix(b"query ")?;
+        let IncidentQuery(query) = IncidentQuery::parse(request.body)?;
         let incidents = &port.serving.history.incidents;
         let service = incidents.service()?;
         if !self.may_respond_locally() {

@@ -116,7 +116,7 @@ pub fn answer(shared: &Arc<PeerShared>, socket: TcpStream, address: SocketAddr, 
     if (after, before) == restore_poll::QUERY {
         return restore_poll::respond(shared, &socket);
     }
-    if (after, before) == queries::QUERY {
+    if (after, before) == oxkeeper_proto::extension::query::RANGE {
         return queries::respond(shared, socket, address);
     }
     if shared.is_answering.swap(true, SeqCst) {

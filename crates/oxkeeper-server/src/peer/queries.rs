@@ -1,6 +1,6 @@
 //! Incident queries between members, each on a connection of its own to the election port, with the port's TLS and SASL.
 //!
-//! The greeting is a request for lost transactions with the impossible range [`QUERY`]. The responder sends [`READY`], and then
+//! The greeting is a request for lost transactions with the impossible range [`RANGE`]. The responder sends [`READY`], and then
 //! each side sends one frame of JSON. Older releases send something else or close the connection.
 
 use super::address::Place;
@@ -9,15 +9,11 @@ use oxkeeper_machine::net::TcpStream;
 use oxkeeper_machine::time::{Duration, Instant};
 use oxkeeper_peer::dial::connect;
 use oxkeeper_proto::election::write_lost;
+use oxkeeper_proto::extension::query::{BUSY, RANGE, READY};
 use oxkeeper_proto::frame;
-use oxkeeper_types::{ServerId, Zxid};
+use oxkeeper_types::ServerId;
 use std::io::{self, ErrorKind, Read, Write};
 use std::net::SocketAddr;
-
-pub(super) const QUERY: (Zxid, Zxid) = (Zxid::NONE, Zxid(-2));
-const READY: [u8; 8] = *b"OXQUERY1";
-/// Sent by a member that has too many queries in progress.
-const BUSY: [u8; 8] = *b"OXQBUSY1";
 
 /// A frozen member delays a command by this much. Clients ping after a third of their session timeout.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(2);
@@ -42,7 +38,7 @@ fn query_at(shared: &PeerShared, place: &Place, query: &[u8]) -> io::Result<Vec<
     let deadline = Instant::now() + TIMEOUT;
     let (socket, _) = connect(shared.options.tls.as_ref(), place, deadline)?;
     let (mut greeting, mut ready) = (Vec::new(), [0; READY.len()]);
-    write_lost(shared.options.me, QUERY.0, QUERY.1, &mut greeting);
+    write_lost(shared.options.me, RANGE.0, RANGE.1, &mut greeting);
     shared.auth.initiate(&socket, &greeting, &place.host, &shared.directory.get().addresses(), deadline)?;
     socket.set_read_timeout(Some(TIMEOUT)).and_then(|()| socket.set_write_timeout(Some(TIMEOUT)))?;
     match (&socket).read_exact(&mut ready) {

@@ -13,6 +13,7 @@ mod tests;
 
 use std::collections::BTreeMap;
 
+use oxkeeper_proto::extension::capability;
 use oxkeeper_proto::quorum::{AckEpoch, LEARNER_PROTOCOL, LearnerInfo, Packet};
 use oxkeeper_types::ensemble::Ensemble;
 use oxkeeper_types::{Epoch, Millis, ServerId, Zxid};
@@ -31,7 +32,7 @@ use sync::Establishing;
 
 /// A bit of the handshake's protocol version: the peer knows leases. As a follower, it reports that it still follows while it
 /// synchronises ([`crate::Event::StillFollows`]).
-pub const LEASES: i32 = 0x40;
+pub const LEASES: i32 = capability::LEASES.bits();
 
 #[derive(Clone, Debug)]
 pub(crate) struct Leader {

@@ -1,0 +1,11 @@
+//! Oxkeeper's additions to ZooKeeper's protocols. `docs/FORMATS.md` gives the layouts.
+//!
+//! The status trailer is in [`crate::status`], and Keeper's requests are in [`crate::client::keeper`].
+
+pub mod capability;
+pub mod command;
+pub mod message;
+pub mod query;
+mod transfer_error;
+
+pub use transfer_error::TransferError;
