@@ -1,62 +1,130 @@
-//! Checks that imports between the top-level modules of `oxkeeper-server` run one way.
+//! Checks that imports between the top-level modules of `oxkeeper-server` and `oxkeeper-replica` run one way.
 
 use crate::tidy::rust_files;
 use std::fs;
 use std::path::Path;
 
-const SOURCE: &str = "crates/oxkeeper-server/src";
+/// The order of one crate's top-level modules. A listed module need not exist.
+struct Order {
+    source: &'static str,
+    /// Below all layers. These modules may import from each other.
+    base: &'static [&'static str],
+    /// Lowest first. A module may import from itself and from those before it.
+    layers: &'static [&'static str],
+    /// Types, each with the only modules that may name it.
+    confined: &'static [(&'static str, &'static [&'static str])],
+}
 
-/// Lowest first. A module may import from itself and from those before it.
-const LAYERS: &[&str] = &[
-    "util",
-    "observability",
-    "shared",
-    "persistence",
-    "peer",
-    "client",
-    "core",
-    "admin",
-    "http",
-    "settings",
-    "startup",
-    "embed",
-];
+const SERVER: Order = Order {
+    source: "crates/oxkeeper-server/src",
+    base: &[],
+    layers: &[
+        "util",
+        "observability",
+        "shared",
+        "persistence",
+        "peer",
+        "client",
+        "core",
+        "admin",
+        "http",
+        "settings",
+        "startup",
+        "embed",
+    ],
+    confined: &[],
+};
+
+const REPLICA: Order = Order {
+    source: "crates/oxkeeper-replica/src",
+    base: &[
+        "audit",
+        "auth",
+        "distribution",
+        "eager",
+        "input",
+        "keeper",
+        "leadership",
+        "namespaces",
+        "options",
+        "output",
+        "read",
+        "report",
+        "session",
+        "state",
+        "step",
+        "watch",
+    ],
+    layers: &[
+        "pipeline",
+        "clients",
+        "reconfigure",
+        "consensus",
+        "reaper",
+        "space",
+        "snapshots",
+        "extension",
+        "lease",
+        "failover",
+        "transfer",
+        "service",
+        "admission",
+        "ensemble",
+        "replica",
+    ],
+    confined: &[("Service", &["service", "ensemble", "replica"])],
+};
 
 /// Returns one finding for each import that breaks the order. Tests and comments are exempt.
 pub fn check(root: &Path) -> Vec<String> {
-    let source = root.join(SOURCE);
+    [SERVER, REPLICA].iter().flat_map(|order| check_crate(root, order)).collect()
+}
+
+fn check_crate(root: &Path, order: &Order) -> Vec<String> {
+    let source = root.join(order.source);
     let mut findings = Vec::new();
     for path in rust_files(&source) {
         let file = path.strip_prefix(&source).unwrap_or(&path).display().to_string();
         match fs::read_to_string(&path) {
-            Ok(text) => findings.extend(check_file(&file, &text)),
-            Err(error) => findings.push(format!("{SOURCE}/{file}: {error}")),
+            Ok(text) => findings.extend(check_file(order, &file, &text)),
+            Err(error) => findings.push(format!("{}/{file}: {error}", order.source)),
         }
     }
     findings
 }
 
-fn check_file(file: &str, text: &str) -> Vec<String> {
-    if matches!(file, "lib.rs" | "legacy.rs") || file.starts_with("legacy/") || file.ends_with("tests.rs") {
+fn check_file(order: &Order, file: &str, text: &str) -> Vec<String> {
+    let Order { source, base, layers, confined } = *order;
+    let is_test = file.ends_with("tests.rs") || file.contains("/tests/");
+    if matches!(file, "lib.rs" | "legacy.rs") || file.starts_with("legacy/") || is_test {
         return Vec::new();
     }
-    let module = file.split('/').next().unwrap_or(file);
-    let Some(level) = LAYERS.iter().position(|layer| *layer == module) else {
-        return vec![format!("{SOURCE}/{file}: not in a layer; move it, or add its folder to xtask/src/layers.rs")];
+    let module = file.split(['/', '.']).next().unwrap_or(file);
+    let modules = [base, layers].concat();
+    let Some(level) = modules.iter().position(|layer| *layer == module) else {
+        return vec![format!("{source}/{file}: not in a layer; move it, or add its folder to xtask/src/layers.rs")];
     };
-    let allowed = &LAYERS[..=level];
+    let allowed = &modules[..base.len().max(level + 1)];
     let depth = file.trim_end_matches("/mod.rs").split('/').count();
     let relative_root = "super::".repeat(depth);
     let production = text.split("\n#[cfg(test)]\nmod tests {").next().unwrap_or(text);
     let mut findings = Vec::new();
     for (number, line) in (1..).zip(production.lines()) {
         let code = line.split("//").next().unwrap_or(line).replace(&relative_root, "crate::");
+        for (name, users) in confined {
+            if !users.contains(&module) && code.split(is_separator).any(|word| word == *name) {
+                findings.push(format!(
+                    "{source}/{file}:{number}: only {} may use {name}; take the parts that {module} needs",
+                    users.join(", ")
+                ));
+            }
+        }
         for path in code.split("crate::").skip(1) {
-            let target = path.split(|c: char| !c.is_alphanumeric() && c != '_').next().unwrap_or(path);
+            let target = path.split(is_separator).next().unwrap_or(path);
             // `crate::legacy` has a check of its own.
             if target != "legacy" && !allowed.contains(&target) {
                 findings.push(format!(
-                    "{SOURCE}/{file}:{number}: imports crate::{target}, but {module} may only import from {}",
+                    "{source}/{file}:{number}: imports crate::{target}, but {module} may only import from {}",
                     allowed.join(", ")
                 ));
             }
@@ -65,14 +133,18 @@ fn check_file(file: &str, text: &str) -> Vec<String> {
     findings
 }
 
+fn is_separator(c: char) -> bool {
+    !c.is_alphanumeric() && c != '_'
+}
+
 #[cfg(test)]
 mod tests {
-    use super::check_file;
+    use super::{REPLICA, SERVER, check_file};
 
     #[test]
     fn downward_imports_comments_and_tests_pass() {
         let text = "//! See [`crate::admin`].\nuse crate::util::lock;\nuse super::state;\n#[cfg(test)]\nmod tests {\nuse crate::core;";
-        assert_eq!(check_file("shared/queue.rs", text), [""; 0]);
+        assert_eq!(check_file(&SERVER, "shared/queue.rs", text), [""; 0]);
     }
 
     #[test]
@@ -80,9 +152,23 @@ mod tests {
         for text in
             ["use crate::client::port;", "use super::super::client;", "use crate::{client};", "use crate::duty;"]
         {
-            assert_eq!(check_file("shared/queue.rs", text).len(), 1, "{text}");
+            assert_eq!(check_file(&SERVER, "shared/queue.rs", text).len(), 1, "{text}");
         }
-        assert_eq!(check_file("shared/mod.rs", "use super::client;").len(), 1);
-        assert_eq!(check_file("loose.rs", "").len(), 1);
+        assert_eq!(check_file(&SERVER, "shared/mod.rs", "use super::client;").len(), 1);
+        assert_eq!(check_file(&SERVER, "loose.rs", "").len(), 1);
+    }
+
+    #[test]
+    fn replica_components_import_downwards_and_take_parts() {
+        for (file, text, findings) in [
+            ("failover.rs", "use crate::clients::Clients;", 0),
+            ("clients/mod.rs", "use crate::failover::Failover;", 1),
+            ("input.rs", "use crate::watch::WatchTable;", 0),
+            ("output.rs", "use crate::pipeline::flight;", 1),
+            ("ensemble/sessions.rs", "fn f(service: &mut Service) {}", 0),
+            ("admission/mod.rs", "fn f(service: &mut Service) {}", 1),
+        ] {
+            assert_eq!(check_file(&REPLICA, file, text).len(), findings, "{file}: {text}");
+        }
     }
 }

@@ -3,8 +3,11 @@
 //! While the outputs of one Zab step are dispatched, Zab itself may already be several role changes ahead.
 
 use crate::clients::Upstream;
-use oxkeeper_proto::extension::capability::Capabilities;
-use oxkeeper_types::Millis;
+use bytes::Bytes;
+use oxkeeper_proto::client::keeper::{NOT_AN_ENVELOPE, open_envelope};
+use oxkeeper_proto::extension::capability::{Capabilities, KEEPER_WRITES};
+use oxkeeper_proto::quorum::Packet;
+use oxkeeper_types::{Millis, OpCode};
 use oxkeeper_zab::{LinkId, RoleChange, Zab};
 use std::collections::BTreeMap;
 
@@ -74,5 +77,25 @@ impl Consensus {
     /// Whether this server leads and `link` is one of its synchronised learners.
     pub fn serves_learner(&self, link: LinkId) -> bool {
         self.is_leading() && self.zab.learner_of(link).is_some()
+    }
+}
+
+/// Whether this server's leader accepts the envelopes of Keeper's writes, or `None` if it has no leader.
+pub(crate) fn leader_accepts_envelopes(consensus: &Consensus) -> Option<bool> {
+    match consensus.zab().leader_link() {
+        Some(link) => Some(consensus.supports(link, KEEPER_WRITES)),
+        None => consensus.is_leading().then_some(true),
+    }
+}
+
+/// A learner without the capability forwards any multi as its client wrote it, and ZooKeeper rejects this one.
+#[inline]
+pub(crate) fn disarm_imitation(consensus: &Consensus, link: LinkId, packet: &mut Packet) {
+    if let Packet::Request { request, .. } = packet
+        && request.op == OpCode::Multi.number()
+        && open_envelope(&request.body).is_some()
+        && !consensus.supports(link, KEEPER_WRITES)
+    {
+        request.body = Bytes::from_static(NOT_AN_ENVELOPE);
     }
 }

@@ -11,17 +11,16 @@ mod leader_change;
 mod sessions;
 
 use crate::clients::{MOVED, Upstream};
-use crate::consensus::Consensus;
-use crate::failover::{DisconnectReason, Failover, MOVE_XID};
+use crate::consensus::{Consensus, disarm_imitation, leader_accepts_envelopes};
+use crate::failover::Failover;
 use crate::input::Now;
-use crate::keeper;
+use crate::leadership::DisconnectReason;
 use crate::lease::{self, Lease};
 use crate::output::{CloseReason, Effects, Mode, Outputs, PeerOutput};
-use crate::pipeline::flight::{ClientSync, Flight, Origin, Proposed};
+use crate::pipeline::flight::{ClientSync, DISK_FULL, Flight, MOVE_XID, Origin, Proposed};
 use crate::pipeline::prep::{PrepRequest, Prepared};
 use crate::service::Service;
 use crate::session::Speaker;
-use crate::space::DISK_FULL;
 use crate::step::Step;
 use crate::transfer::Transfer;
 use oxkeeper_proto::extension::capability::{
@@ -105,7 +104,7 @@ impl Ensemble {
 
     /// Whether a write that uses Keeper's extensions would go to a leader that lacks them.
     pub fn leader_rejects_envelopes(&self) -> bool {
-        keeper::leader_accepts_envelopes(&self.consensus) == Some(false)
+        leader_accepts_envelopes(&self.consensus) == Some(false)
     }
 
     // Time
@@ -136,7 +135,7 @@ impl Ensemble {
             cx.signals.lease_end = Some(lease::UNLIMITED);
             service.clients.serve(Mode::ReadOnly, cx.out);
         }
-        if let Some(action) = self.transfer.on_tick(cx, &self.consensus, service) {
+        if let Some(action) = self.transfer.on_tick(cx, &self.consensus, &mut service.clients, &service.flight) {
             self.perform(cx, service, action);
         }
         self.transfer.end_tick(cx, &self.consensus, &mut service.clients);
@@ -215,7 +214,7 @@ impl Ensemble {
                 if self.zab().leader_link().is_some_and(|leader| self.consensus.supports(leader, LEASES)) {
                     *protocol_version |= LEASES.bits();
                 }
-                *protocol_version |= match keeper::leader_accepts_envelopes(&self.consensus) {
+                *protocol_version |= match leader_accepts_envelopes(&self.consensus) {
                     _ if !self.consensus.is_learner() => flags.bits(),
                     Some(true) => (FAILOVER | KEEPER_WRITES).bits(),
                     _ => FAILOVER.bits(),
@@ -234,14 +233,15 @@ impl Ensemble {
     fn enter(&mut self, cx: &mut Step, service: &mut Service, role: RoleChange) {
         self.consensus.set_role(role, cx.now.monotonic);
         cx.out.peers.push(PeerOutput::Role { role, epoch_began: self.zab().epoch_began() });
-        if let Err(reason) = self.failover.on_role(cx, &self.consensus, service, role, self.lease.hold_limit()) {
+        let parts = (&service.options, &mut service.clients, &service.flight);
+        if let Err(reason) = self.failover.on_role(cx, &self.consensus, parts, role, self.lease.hold_limit()) {
             self.disconnect(cx, service, reason);
         }
         self.transfer.on_role(cx, &self.consensus, &mut service.clients);
         service.clients.on_role(cx, role);
         self.lease.on_role(cx, &self.consensus, &mut service.clients);
         self.is_config_due |= self.is_synced();
-        if let Some(accepts) = keeper::leader_accepts_envelopes(&self.consensus).filter(|_| self.is_synced()) {
+        if let Some(accepts) = leader_accepts_envelopes(&self.consensus).filter(|_| self.is_synced()) {
             cx.signals.keeper_writes = Some(accepts);
         }
         if role == RoleChange::Looking {
@@ -374,7 +374,7 @@ impl Ensemble {
 
     pub fn on_peer(&mut self, cx: &mut Step, service: &mut Service, input: Input) {
         let Input::Packet { link, mut packet } = input else { return self.drive(cx, service, input) };
-        keeper::disarm_imitation(&self.consensus, link, &mut packet);
+        disarm_imitation(&self.consensus, link, &mut packet);
         if self.on_extension(cx, service, link, &packet) {
             return;
         }

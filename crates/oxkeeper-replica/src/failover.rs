@@ -6,14 +6,14 @@
 use crate::clients::Clients;
 use crate::consensus::Consensus;
 use crate::extension::{self, SendMessage};
+use crate::leadership::{DisconnectReason, FailoverEvent};
 use crate::options::Options;
 use crate::output::Outputs;
-use crate::service::Service;
+use crate::pipeline::flight::Flight;
 use crate::step::Step;
 use oxkeeper_proto::extension::capability::{FAILOVER, LEASES, TRANSFER};
 use oxkeeper_proto::extension::message::{Message, SESSIONS_PER_MESSAGE};
-use oxkeeper_proto::txn::{Txn, TxnEntry};
-use oxkeeper_types::{Epoch, ErrorCode, Millis, ServerId, Xid, Zxid};
+use oxkeeper_types::{Epoch, Millis, ServerId, Zxid};
 use oxkeeper_zab::{LinkId, RoleChange, Zab, ZabOptions};
 
 /// The longest hold, or one tick if that is longer. A connection with a short session timeout is closed earlier.
@@ -25,57 +25,6 @@ const NOTICE_TIME: Millis = Millis(300);
 
 /// The most bytes of requests and transactions that a hold keeps in memory.
 const HOLD_BYTES_MAX: usize = 64 << 20;
-
-/// The xid of a move record. The protocol reserves it for watch events, so it matches no request.
-pub(crate) const MOVE_XID: Xid = Xid(-1);
-
-/// Whether the transaction records that a client has resumed its session on a new connection.
-#[inline]
-pub fn is_move_record(entry: &TxnEntry) -> bool {
-    entry.header.cxid == MOVE_XID.0 && entry.txn == Txn::Error { code: ErrorCode::SessionMoved.number() }
-}
-
-/// What a change of leader means for this server's connections.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[non_exhaustive]
-pub enum FailoverEvent {
-    /// The server has lost its leader, and holds its connections.
-    Began,
-    /// The connections have resumed, except for `timed_out` ones, whose sessions were too short for the wait.
-    Kept {
-        held: Millis,
-        timed_out: usize,
-    },
-    /// All connections were closed, at once or after a hold.
-    Closed {
-        held: Millis,
-        reason: DisconnectReason,
-    },
-    /// The server keeps its role, but has no recent evidence of a quorum. It has closed its connections and refuses new ones.
-    LeaseEnded,
-    LeaseRenewed,
-}
-
-/// Why connections did not survive a change of leader.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[non_exhaustive]
-pub enum DisconnectReason {
-    /// [`crate::Setup::keep_connections`] is off.
-    Disabled,
-    /// The old or the new leader does not log session moves.
-    Unsupported,
-    /// No leader was found in time, or none can be.
-    Timeout,
-    /// The hold has exceeded its byte limit.
-    Overflow,
-    /// This server's data is being replaced.
-    Snapshot,
-    /// Sessions or requests may have reached a leader without this server's knowledge, or the membership has changed without
-    /// a transaction.
-    Uncertain,
-    /// This server is stopping, or leads with `leaderServes=no`.
-    NotServing,
-}
 
 /// The epoch and role in which a server serves.
 #[derive(Clone, Copy, Debug)]
@@ -179,13 +128,13 @@ impl Failover {
         &mut self,
         cx: &mut Step,
         consensus: &Consensus,
-        service: &mut Service,
+        (options, clients, flight): (&Options, &mut Clients, &Flight),
         role: RoleChange,
         hold_limit: Millis,
     ) -> Result<(), DisconnectReason> {
         let report = consensus.zab().report();
         match (role, report.epoch) {
-            (RoleChange::Looking, _) => self.on_leader_lost(cx, consensus, service, hold_limit),
+            (RoleChange::Looking, _) => self.on_leader_lost(cx, consensus, options, clients, flight, hold_limit),
             (RoleChange::Preparing { epoch: None }, _) => {
                 // An established epoch is the currentEpoch of a quorum, so none is newer than a leader's own.
                 let known = self.last_known.filter(|(_, through)| *through >= report.current_epoch);
@@ -201,7 +150,7 @@ impl Failover {
                     is_observer: matches!(role, RoleChange::Observing { .. }),
                 };
                 self.position = Some(position);
-                return self.on_synced(consensus, position, service);
+                return self.on_synced(consensus, position, options, clients, flight);
             }
             (RoleChange::Following { leader, .. } | RoleChange::Observing { leader, .. }, _) => {
                 self.hold.iter_mut().for_each(|hold| hold.rejoins += u32::from(hold.left.leader == Some(leader)));
@@ -211,7 +160,15 @@ impl Failover {
         Ok(())
     }
 
-    fn on_leader_lost(&mut self, cx: &mut Step, consensus: &Consensus, service: &mut Service, hold_limit: Millis) {
+    fn on_leader_lost(
+        &mut self,
+        cx: &mut Step,
+        consensus: &Consensus,
+        options: &Options,
+        clients: &mut Clients,
+        flight: &Flight,
+        hold_limit: Millis,
+    ) {
         let (are_moves_logged, is_drained) = (self.logged_after.take().is_some(), std::mem::take(&mut self.is_drained));
         self.awaits_barrier = false;
         let (left, heard_at, now) = (self.position.take(), self.heard_at.take(), cx.now.monotonic);
@@ -223,7 +180,7 @@ impl Failover {
         // Like ZooKeeper, a server lets its clients go within `syncLimit` of losing the leader, or of the leader losing its
         // quorum.
         let limit = heard_at.map_or(hold_limit, |heard| hold_limit.min(heard + self.silence_max));
-        let deadline = limit.min(now + hold_max(&service.options));
+        let deadline = limit.min(now + hold_max(options));
         let reason = match () {
             () if !is_drained && !self.is_enabled => DisconnectReason::Disabled,
             () if !is_drained && !are_moves_logged => DisconnectReason::Unsupported,
@@ -234,7 +191,7 @@ impl Failover {
                 let members = consensus.zab().ensemble().version();
                 self.hold =
                     Some(Hold { since: now, deadline, left, stage: Stage::Electing, members, check_at, rejoins: 0 });
-                service.clients.suspend(cx, service.flight.transactions());
+                clients.suspend(cx, flight.transactions());
                 return cx.signals.failover_events.push(FailoverEvent::Began);
             }
         };
@@ -253,10 +210,17 @@ impl Failover {
         (self.logged_after, self.last_known) = (Some(after), Some((after, epoch)));
     }
 
-    fn on_synced(&mut self, consensus: &Consensus, now: Position, service: &Service) -> Result<(), DisconnectReason> {
+    fn on_synced(
+        &mut self,
+        consensus: &Consensus,
+        now: Position,
+        options: &Options,
+        clients: &Clients,
+        flight: &Flight,
+    ) -> Result<(), DisconnectReason> {
         let Some(hold) = &mut self.hold else { return Ok(()) };
         let leader = consensus.zab().leader_link();
-        if leader.is_none() && !service.options.leader_serves {
+        if leader.is_none() && !options.leader_serves {
             return Err(DisconnectReason::NotServing);
         }
         // A leader that logs no moves still remembers those of its own epoch.
@@ -273,8 +237,8 @@ impl Failover {
         }
         // A leader can complete a change from its `.next` file. That fires no watch, and the request would be replayed.
         let members = consensus.zab().ensemble().version();
-        let is_in_flight = service.flight.transactions().any(|proposed| proposed.prepared.entry.header.zxid == members);
-        if members != hold.members && !is_in_flight && !service.clients.has_deferred(members) {
+        let is_in_flight = flight.transactions().any(|proposed| proposed.prepared.entry.header.zxid == members);
+        if members != hold.members && !is_in_flight && !clients.has_deferred(members) {
             return Err(DisconnectReason::Uncertain);
         }
         hold.stage = if leader.is_none() { Stage::Settled } else { Stage::Synced };

@@ -1,6 +1,6 @@
 //! Every event that a server can receive.
 
-use crate::transfer::TransferGoal;
+use crate::leadership::TransferGoal;
 use bytes::Bytes;
 use oxkeeper_proto::client::ConnectRequest;
 use oxkeeper_tree::{ImageId, Tree};

@@ -6,7 +6,7 @@
 use crate::clients::Clients;
 use crate::consensus::Consensus;
 use crate::extension::SendMessage;
-use crate::failover::FailoverEvent;
+use crate::leadership::FailoverEvent;
 use crate::step::Step;
 use oxkeeper_proto::extension::capability::LEASES;
 use oxkeeper_proto::extension::message::Message;

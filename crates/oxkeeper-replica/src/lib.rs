@@ -9,19 +9,7 @@
 //!    events into the outboxes *before* it releases the lock, so a client sees an event before the new data.
 //! 3. [`State::read`] serves a read under the read lock, on the thread that received it.
 //!
-//! Each component of the replica owns its state, and calls only those below it:
-//!
-//! | Component | Owns |
-//! |---|---|
-//! | `replica` | The entry points; what a standalone server does in place of consensus |
-//! | `ensemble` | Zab's outputs and the quorum packets; absent on a standalone server |
-//! | `transfer` | The phases of a leader transfer |
-//! | `failover` | The hold that keeps connections open through a change of leader |
-//! | `lease` | How long this server may respond to clients without news of a quorum |
-//! | `service` | The components that every server has, which follow |
-//! | `clients` | Connections, session ownership, and held and forwarded requests |
-//! | `pipeline` | Prepared changes, and transactions and syncs in flight |
-//! | `snapshots`, `space`, `reaper` | The snapshot schedule, the disk budget, and container and TTL expiry |
+//! Each component of the replica owns its state, and calls only those below it in the table of `docs/ARCHITECTURE.md`.
 //!
 //! Read [`input`], [`output`] and [`pipeline`] first.
 
@@ -36,6 +24,7 @@ mod extension;
 mod failover;
 pub mod input;
 pub mod keeper;
+mod leadership;
 mod lease;
 mod legacy;
 pub mod namespaces;
@@ -56,10 +45,11 @@ mod step;
 pub mod transfer;
 pub mod watch;
 
-pub use failover::{DisconnectReason, FailoverEvent, is_move_record};
 pub use input::{Event, Input, Now, Submitted};
+pub use leadership::{DisconnectReason, FailoverEvent};
 pub use options::{Options, Setup};
 pub use output::{CloseReason, Control, Effects, Mode, Outputs, PeerOutput, Signals};
+pub use pipeline::flight::is_move_record;
 pub use replica::Replica;
 pub use state::State;
 pub use watch::WatchTable;

@@ -1,9 +1,8 @@
 //! Every effect that a server can produce.
 
 use crate::audit::AuditRecord;
-use crate::failover::FailoverEvent;
+use crate::leadership::{FailoverEvent, FinishedCommand, TransferEvent, TransferResult};
 use crate::report::{DigestMismatch, QuotaExceeded};
-use crate::transfer::{FinishedCommand, TransferEvent, TransferResult};
 use oxkeeper_proto::election::Notification;
 use oxkeeper_proto::frame;
 use oxkeeper_proto::quorum::Packet;

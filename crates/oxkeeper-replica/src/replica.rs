@@ -279,7 +279,7 @@ impl Replica {
     /// A sync may carry the `move-leader` command.
     fn on_sync_request(&mut self, cx: &mut Step, mut request: Submitted) {
         if let Some(MoveLeader(target)) = MoveLeader::parse(&request.body) {
-            let result = match command::authorise(cx.tree, &self.service, &request) {
+            let result = match command::authorise(cx.tree, &self.service.options, &self.service.clients, &request) {
                 Ok(()) => self.request_transfer(cx.now, TransferGoal::Server(target), Some(&request), cx.out),
                 Err(error) => Some(Err(error)),
             };

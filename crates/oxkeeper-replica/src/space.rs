@@ -12,14 +12,11 @@ use oxkeeper_proto::client::keeper::{Write, Writes};
 use oxkeeper_proto::extension::capability::DISK_SPACE;
 use oxkeeper_proto::extension::message::SpaceReport;
 use oxkeeper_proto::quorum::{Forwarded, Packet};
-use oxkeeper_types::{ErrorCode, Millis, OpCode, ServerId};
+use oxkeeper_types::{Millis, OpCode, ServerId};
 use oxkeeper_zab::{LinkId, Zab, ZabReport};
 use std::collections::{BTreeMap, BTreeSet};
 
 pub use oxkeeper_proto::extension::message::is_space_packet;
-
-/// Every client since ZooKeeper 3.4 knows this code. `QuotaExceeded` would end the connection thread of kazoo before 2.10.
-pub(crate) const DISK_FULL: ErrorCode = ErrorCode::NotReadOnly;
 
 /// Disks tend to fill together, so a full leader waits for its followers' reports before it transfers its role.
 const TRANSFER_DELAY: Millis = Millis(500);

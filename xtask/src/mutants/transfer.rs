@@ -14,7 +14,7 @@ pub const MUTANTS: &[Mutant] = &[
         what: "servers switch to the new leader with requests in flight",
         like: "",
         edits: &[
-            ("replica/src/transfer/protocol.rs", "«service.flight.is_empty()» && !service", "true"),
+            ("replica/src/transfer/protocol.rs", "«flight.is_empty()» && !clients", "true"),
             ("replica/src/clients/mod.rs", "!self.forwarded.is_empty()", "false"),
             ("replica/src/transfer/attempt.rs", "progress.drained.is_some_and(|applied| applied >= last)", "true"),
             ("replica/src/transfer/attempt.rs", "!is_draining || is_flight_empty", "true"),

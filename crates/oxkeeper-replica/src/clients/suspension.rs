@@ -6,10 +6,9 @@
 
 use super::forwarded::{Forwarded, Handshake};
 use super::{Clients, OwnWrite, Upstream};
-use crate::failover::is_move_record;
 use crate::input::{Input, Now};
 use crate::output::{CloseReason, Mode, Outputs};
-use crate::pipeline::flight::{ClientSync, Origin, Proposed};
+use crate::pipeline::flight::{ClientSync, Origin, Proposed, is_move_record};
 use crate::pipeline::reply::send_sync_reply;
 use crate::session::connect::timeout_ms;
 use crate::step::Step;

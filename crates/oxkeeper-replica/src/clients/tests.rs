@@ -1,9 +1,8 @@
 //! [`Clients`] alone: a follower without Zab, a log or a leader.
 
 use super::*;
-use crate::failover::MOVE_XID;
 use crate::output::{Effects, PeerOutput};
-use crate::pipeline::flight::{Flight, Proposed};
+use crate::pipeline::flight::{Flight, MOVE_XID, Proposed};
 use crate::pipeline::prep::Prepared;
 use oxkeeper_proto::client::ConnectRequest;
 use oxkeeper_proto::quorum::Packet;

@@ -2,8 +2,9 @@
 
 use super::Ensemble;
 use crate::extension::SendMessage;
-use crate::failover::{DisconnectReason, hold_max};
+use crate::failover::hold_max;
 use crate::input::{self, Now, Submitted};
+use crate::leadership::DisconnectReason;
 use crate::output::Outputs;
 use crate::service::Service;
 use crate::step::Step;
@@ -30,7 +31,8 @@ impl Ensemble {
             }
             (message, _) if message.needs_leases() => return self.on_lease_message(cx, service, link, message),
             (message, _) => {
-                let Ok(action) = self.transfer.on_message(cx, &self.consensus, service, link, message) else {
+                let Service { clients, flight, .. } = service;
+                let Ok(action) = self.transfer.on_message(cx, &self.consensus, clients, flight, link, message) else {
                     return false;
                 };
                 action.into_iter().for_each(|action| self.perform(cx, service, action));

@@ -5,9 +5,22 @@ use super::prep::Prepared;
 use crate::audit::Asked;
 use crate::input::Submitted;
 use oxkeeper_proto::quorum::{Packet, Revalidate};
+use oxkeeper_proto::txn::{Txn, TxnEntry};
 use oxkeeper_types::{ConnId, ErrorCode, Millis, SessionId, Xid, Zxid};
 use oxkeeper_zab::LinkId;
 use std::collections::VecDeque;
+
+/// Every client since ZooKeeper 3.4 knows this code. `QuotaExceeded` would end the connection thread of kazoo before 2.10.
+pub(crate) const DISK_FULL: ErrorCode = ErrorCode::NotReadOnly;
+
+/// The xid of a move record. The protocol reserves it for watch events, so it matches no request.
+pub(crate) const MOVE_XID: Xid = Xid(-1);
+
+/// Whether the transaction records that a client has resumed its session on a new connection.
+#[inline]
+pub fn is_move_record(entry: &TxnEntry) -> bool {
+    entry.header.cxid == MOVE_XID.0 && entry.txn == Txn::Error { code: ErrorCode::SessionMoved.number() }
+}
 
 /// The recipient of a transaction's result.
 #[derive(Clone, Debug)]
@@ -40,7 +53,7 @@ pub struct ClientSync {
 impl ClientSync {
     /// A sync that the leader has confirmed. Any other request was forwarded as a sync because the disks are full.
     pub(crate) fn answered(request: Submitted) -> ClientSync {
-        let refused = (request.op != oxkeeper_types::OpCode::Sync).then_some(crate::space::DISK_FULL);
+        let refused = (request.op != oxkeeper_types::OpCode::Sync).then_some(DISK_FULL);
         ClientSync { request, refused }
     }
 }
@@ -158,7 +171,7 @@ impl Flight {
     /// The session's last transaction that is not applied yet, apart from move records.
     pub(crate) fn last_write_of(&self, session: SessionId) -> Option<Zxid> {
         let mut entries = self.txns.iter().map(|proposed| &proposed.prepared.entry);
-        let last = entries.rfind(|entry| entry.header.session == session && !crate::is_move_record(entry));
+        let last = entries.rfind(|entry| entry.header.session == session && !is_move_record(entry));
         last.map(|entry| entry.header.zxid)
     }
 

@@ -12,6 +12,7 @@
 //! | reply | applied result | response frame | [`reply`] |
 
 pub mod flight;
+mod keeper;
 pub mod prep;
 pub mod reply;
 pub mod route;

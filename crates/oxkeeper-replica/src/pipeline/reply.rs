@@ -1,8 +1,8 @@
 //! Responses to writes and syncs.
 
 use super::flight::ClientSync;
+use super::keeper;
 use crate::input::Submitted;
-use crate::keeper;
 use crate::output::{CloseReason, Outputs};
 use oxkeeper_proto::client::keeper::Writes;
 use oxkeeper_proto::client::{MultiResult, ReplyHeader, SyncRequest, write_multi_results};

@@ -2,18 +2,24 @@
 
 use super::{FinishedCommand, TransferError, TransferResult};
 use crate::auth;
+use crate::clients::Clients;
 use crate::input::Submitted;
+use crate::options::Options;
 use crate::output::Signals;
-use crate::service::Service;
 use oxkeeper_proto::extension::command::MoveLeader;
 use oxkeeper_proto::jute::Writer;
 use oxkeeper_tree::Tree;
 use oxkeeper_types::{Perms, ServerId};
 
-pub(crate) fn authorise(tree: &Tree, service: &Service, command: &Submitted) -> Result<(), TransferError> {
-    service.clients.sessions().session_of(command.conn).ok_or(TransferError::Interrupted)?;
+pub(crate) fn authorise(
+    tree: &Tree,
+    options: &Options,
+    clients: &Clients,
+    command: &Submitted,
+) -> Result<(), TransferError> {
+    clients.sessions().session_of(command.conn).ok_or(TransferError::Interrupted)?;
     let grants = |permission| {
-        tree.node("/").is_some_and(|root| auth::allowed(&service.options, Some(root.acl()), permission, &command.auth))
+        tree.node("/").is_some_and(|root| auth::allowed(options, Some(root.acl()), permission, &command.auth))
     };
     let is_authorised = [Perms::READ, Perms::WRITE, Perms::CREATE, Perms::DELETE, Perms::ADMIN].into_iter().all(grants);
     if is_authorised { Ok(()) } else { Err(TransferError::NotAuthorised) }

@@ -6,10 +6,9 @@
 
 mod attempt;
 pub(crate) mod command;
-mod event;
 mod protocol;
 
-pub use event::{FinishedCommand, TransferEvent, TransferGoal, TransferResult};
+pub use crate::leadership::{FinishedCommand, TransferEvent, TransferGoal, TransferResult};
 pub use oxkeeper_proto::extension::TransferError;
 pub use oxkeeper_proto::extension::message::is_transfer_packet;
 pub(crate) use protocol::{Action, Transfer};

@@ -7,7 +7,7 @@ use crate::consensus::Consensus;
 use crate::extension::{SendMessage, send_sessions};
 use crate::input::{Input, Now, Submitted};
 use crate::output::Outputs;
-use crate::service::Service;
+use crate::pipeline::flight::Flight;
 use crate::step::Step;
 use oxkeeper_proto::extension::capability::TRANSFER;
 use oxkeeper_proto::extension::message::{Message, is_transfer_packet};
@@ -185,12 +185,18 @@ impl Transfer {
 
     // Ticks
 
-    pub fn on_tick(&mut self, cx: &mut Step, consensus: &Consensus, service: &mut Service) -> Option<Action> {
+    pub fn on_tick(
+        &mut self,
+        cx: &mut Step,
+        consensus: &Consensus,
+        clients: &mut Clients,
+        flight: &Flight,
+    ) -> Option<Action> {
         match self.phase {
-            Phase::Probing(_) | Phase::Draining(_) => self.coordinate(cx, consensus.zab(), service),
+            Phase::Probing(_) | Phase::Draining(_) => self.coordinate(cx, consensus.zab(), clients, flight),
             Phase::Paused { .. } => {
-                self.report_drained(cx, consensus.zab(), service);
-                service.clients.held().is_overloaded().then_some(Action::RelayHeld)
+                self.report_drained(cx, consensus.zab(), clients, flight);
+                clients.held().is_overloaded().then_some(Action::RelayHeld)
             }
             Phase::Switching { ref mut abandon_at, .. } => {
                 abandon_at.take_if(|at| cx.now.monotonic >= *at).map(|_| Action::AbandonSwitch)
@@ -217,11 +223,12 @@ impl Transfer {
         &mut self,
         cx: &mut Step,
         consensus: &Consensus,
-        service: &mut Service,
+        clients: &mut Clients,
+        flight: &Flight,
         link: LinkId,
         message: Message,
     ) -> Result<Option<Action>, Unexpected> {
-        let (zab, clients) = (consensus.zab(), &mut service.clients);
+        let zab = consensus.zab();
         let (from_learner, from_leader) = (consensus.serves_learner(link), zab.leader_link() == Some(link));
         // The link is closed already, or a new membership is about to end this role.
         if !zab.has_link(link) || (from_leader && !consensus.is_synced()) {
@@ -249,7 +256,7 @@ impl Transfer {
             }
             Message::Resume if is_paused => self.resume(cx, clients, TransferEvent::Cancelled),
             Message::Moved(sessions) if is_paused => clients.sessions_mut().close_moved(&sessions, cx.out),
-            Message::Switch { target } if is_paused => return Ok(Some(self.switch(cx, service, target))),
+            Message::Switch { target } if is_paused => return Ok(Some(self.switch(cx, clients, flight, target))),
             _ => return Err(Unexpected),
         }
         Ok(None)
@@ -291,12 +298,12 @@ impl Transfer {
     }
 
     /// Moves on from probing or draining, if the attempt is ready or has failed.
-    fn coordinate(&mut self, cx: &mut Step, zab: &Zab, service: &mut Service) -> Option<Action> {
-        let (is_draining, clients) = (self.is_paused(), &mut service.clients);
+    fn coordinate(&mut self, cx: &mut Step, zab: &Zab, clients: &mut Clients, flight: &Flight) -> Option<Action> {
+        let is_draining = self.is_paused();
         let (Phase::Probing(attempt) | Phase::Draining(attempt)) = &mut self.phase else { return None };
         let decision = match clients.held().is_overloaded() {
             true => Err(TransferError::Overloaded),
-            false => attempt.decide(zab, cx.now.monotonic, is_draining, service.flight.is_empty()).transpose()?,
+            false => attempt.decide(zab, cx.now.monotonic, is_draining, flight.is_empty()).transpose()?,
         };
         let (Phase::Probing(mut attempt) | Phase::Draining(mut attempt)) = self.set_phase(Phase::Idle, clients) else {
             unreachable!("matched above")
@@ -319,7 +326,7 @@ impl Transfer {
             Ok((target, _)) => {
                 attempt.order_switch(target, clients, cx.out);
                 if attempt.goal() != TransferGoal::Shutdown {
-                    return Some(self.switch(cx, service, target));
+                    return Some(self.switch(cx, clients, flight, target));
                 }
                 self.finish(cx, clients, TransferGoal::Shutdown, Ok(target));
                 return Some(Action::Retire);
@@ -331,23 +338,23 @@ impl Transfer {
     // Every participant
 
     /// Repeats the report whenever other learners' last writes have moved the zxid.
-    fn report_drained(&mut self, cx: &mut Step, zab: &Zab, service: &Service) {
+    fn report_drained(&mut self, cx: &mut Step, zab: &Zab, clients: &Clients, flight: &Flight) {
         let Phase::Paused { attempt, reported } = &mut self.phase else { return };
         let applied = cx.tree.last_processed();
-        if !is_drained(service) || *reported == Some(applied) {
+        if !is_drained(clients, flight) || *reported == Some(applied) {
             return;
         }
         let link = zab.leader_link().expect("losing the leader ends the pause");
         if reported.replace(applied).is_none() {
-            send_sessions(Message::Connected, &service.clients, link, cx.out);
+            send_sessions(Message::Connected, clients, link, cx.out);
         }
         Message::Drained { attempt: *attempt, applied }.send(link, cx.out);
     }
 
-    fn switch(&mut self, cx: &mut Step, service: &mut Service, leader: ServerId) -> Action {
+    fn switch(&mut self, cx: &mut Step, clients: &mut Clients, flight: &Flight, leader: ServerId) -> Action {
         let (abandon_at, outcome) = (Some(cx.now.monotonic + self.phase_time), TransferEvent::Completed);
-        self.set_phase(Phase::Switching { abandon_at, outcome }, &mut service.clients);
-        Action::Switch { leader, is_drained: is_drained(service) }
+        self.set_phase(Phase::Switching { abandon_at, outcome }, clients);
+        Action::Switch { leader, is_drained: is_drained(clients, flight) }
     }
 
     /// Sees each role change after `failover` has decided whether the connections stay open.
@@ -384,6 +391,6 @@ impl Transfer {
 }
 
 /// Whether every logged transaction is applied, and every request that is not held has its response.
-fn is_drained(service: &Service) -> bool {
-    service.flight.is_empty() && !service.clients.awaits_leader()
+fn is_drained(clients: &Clients, flight: &Flight) -> bool {
+    flight.is_empty() && !clients.awaits_leader()
 }

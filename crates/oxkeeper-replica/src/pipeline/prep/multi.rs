@@ -1,7 +1,7 @@
 //! multi: several operations applied atomically as one transaction.
 
 use super::{Context, Prep, malformed};
-use crate::keeper;
+use crate::pipeline::keeper;
 use oxkeeper_proto::client::keeper::Writes;
 use oxkeeper_proto::client::{CreateRequest, CreateTtlRequest, MultiOp};
 use oxkeeper_proto::txn::Txn;

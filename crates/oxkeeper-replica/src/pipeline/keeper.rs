@@ -1,4 +1,4 @@
-//! Check-not-exists, create-if-not-exists and check-stat: their transaction records and their responses.
+//! Keeper's check-not-exists, create-if-not-exists and check-stat: their transaction records and their responses.
 
 use crate::pipeline::prep::{Context, Prep};
 use crate::pipeline::reply::multi_result;
