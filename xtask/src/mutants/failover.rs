@@ -67,8 +67,8 @@ pub const MUTANTS: &[Mutant] = &[
         like: "",
         edits: &[(
             "replica/src/failover.rs",
-            "leader.is_none() && !service.options.leader_serves",
-            "leader.is_some() || !service.options.leader_serves",
+            "leader.is_none() && !options.leader_serves",
+            "leader.is_some() || !options.leader_serves",
         )],
     },
 ];

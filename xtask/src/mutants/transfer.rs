@@ -30,7 +30,7 @@ pub const MUTANTS: &[Mutant] = &[
         name: "transfer-told-to-all",
         what: "transfer and failover messages also go to peers without the capability flag",
         like: "",
-        edits: &[("replica/src/consensus.rs", "version & flags != 0", "true")],
+        edits: &[("replica/src/consensus.rs", "flags.any_in(*version)", "true")],
     },
     Mutant {
         name: "transfer-keeps-stale-connection",
