@@ -4,8 +4,8 @@
 //! replaces its files, a peer fills the gap ([`crate::recovery::gap`]) or the ensemble resumes from a restore ([`crate::recovery::rollback`]).
 //! Starting degraded writes only the marker file `wounded`.
 
-use crate::disk::{Disk, read_all};
-use crate::epoch_file::{read_epoch, replace_file, write_epoch};
+use crate::disk::Disk;
+use crate::epoch_file::{read_epoch, write_epoch};
 use crate::error::{StorageError, StorageResult};
 use crate::last_synced::LastSynced;
 use crate::log::order::is_next_number;
@@ -17,6 +17,7 @@ use crate::recover::{
 };
 use crate::recovery::gap::Hole;
 use crate::recovery::identity;
+use crate::recovery::marker::{Kind, Marker};
 use crate::recovery::rollback::{self, DataState};
 use crate::staged_disk;
 use oxkeeper_tree::Tree;
@@ -27,11 +28,6 @@ use std::sync::Arc;
 
 #[allow(deprecated)]
 pub use crate::legacy::is_wounded;
-
-// A marker that ends in one of these lines is dropped once the files pass recovery. Any other marker stays until a
-// leader has repaired the member, because the files may then look valid and still lack transactions.
-const HAS_HOLE: &str = "\nOther members may have the transactions that are missing.";
-const RECHECK: &str = "\nThe files are checked again at every start.";
 
 /// Like [`recover()`], but changes no file if it refuses, and starts degraded if peers can repair the loss
 /// ([`RecoverOptions::heals`]).
@@ -47,13 +43,12 @@ pub fn recover_and_classify(
 ) -> StorageResult<(Recovered, DataState)> {
     identity::check_pairing(&*disk, dirs, options)?;
     prepare_dirs(&*disk, dirs, options)?;
-    let mark = read_mark(&*disk, dirs);
-    if let Some(mark) = &mark {
-        let why = without_suffix(mark).to_owned();
+    let mark = Marker::load(&*disk, dirs);
+    if let Some(Marker { kind, why }) = mark.clone() {
         let evidence_is_corrupt =
             disk.exists(&dirs.snapshots.join(LAST_SYNCED)) && LastSynced::load(&*disk, dirs)?.is_none();
         // Without `heals`, recovery does not look at the evidence.
-        if why == *mark || evidence_is_corrupt || (!options.heals && mark.ends_with(RECHECK)) {
+        if kind == Kind::Lost || evidence_is_corrupt || (!options.heals && kind != Kind::Gap) {
             if !options.heals {
                 return Err(StorageError::Wounded { path: dirs.snapshots.join(DEGRADED_MARKER), why });
             }
@@ -89,13 +84,13 @@ fn handle_loss(
     }
     let lacks_snapshot =
         matches!(refusal, StorageError::LogsWithoutSnapshot { .. } | StorageError::NoReadableSnapshot { .. });
-    let suffix = match hole {
-        Some(_) => HAS_HOLE,
-        None if rolled_back.is_some() || lacks_snapshot => RECHECK,
-        None => "",
+    let kind = match hole {
+        Some(_) => Kind::Gap,
+        None if rolled_back.is_some() || lacks_snapshot => Kind::Recheck,
+        None => Kind::Lost,
     };
     let why = refusal.fact();
-    replace_file(&*disk, &dirs.snapshots, DEGRADED_MARKER, format!("{why}{suffix}").as_bytes())?;
+    Marker::store(&*disk, dirs, kind, &why)?;
     let state = rolled_back.map_or(DataState::NotRolledBack, DataState::RolledBack);
     Ok((degraded(&*disk, dirs, options, why, hole)?, state))
 }
@@ -139,33 +134,20 @@ fn degraded(
     Ok(Recovered { tree, last: Zxid::NONE, epochs, recent, report })
 }
 
-fn without_suffix(mark: &str) -> &str {
-    mark.trim_end_matches(HAS_HOLE).trim_end_matches(RECHECK)
-}
-
-fn read_mark(disk: &dyn Disk, dirs: &Dirs) -> Option<String> {
-    match read_all(disk, &dirs.snapshots.join(DEGRADED_MARKER)) {
-        Ok(text) => Some(String::from_utf8_lossy(&text).into_owned()),
-        Err(error) if error.kind() == io::ErrorKind::NotFound => None,
-        // The marker counts even if it is unreadable.
-        Err(error) => Some(format!("the marker file {DEGRADED_MARKER} cannot be read: {error}")),
-    }
-}
-
 /// Why this server is degraded, or `None` if it is not.
 pub fn reason(disk: &dyn Disk, dirs: &Dirs) -> Option<String> {
-    read_mark(disk, dirs).map(|mark| without_suffix(&mark).to_owned())
+    Marker::load(disk, dirs).map(|mark| mark.why)
 }
 
 /// Whether the member is degraded by a gap that a peer can still fill.
 pub fn has_hole(disk: &dyn Disk, dirs: &Dirs) -> bool {
-    read_mark(disk, dirs).is_some_and(|mark| mark.ends_with(HAS_HOLE))
+    Marker::load(disk, dirs).is_some_and(|mark| mark.kind == Kind::Gap)
 }
 
 /// Called when a leader's history starts to replace the files. The member then stays degraded until that completes.
 pub(crate) fn on_replacement(disk: &dyn Disk, dirs: &Dirs) -> StorageResult<()> {
     match reason(disk, dirs) {
-        Some(why) => replace_file(disk, &dirs.snapshots, DEGRADED_MARKER, why.as_bytes()),
+        Some(why) => mark(disk, dirs, &why),
         None => Ok(()),
     }
 }
@@ -190,7 +172,7 @@ pub(crate) fn accept_files(disk: Arc<dyn Disk>, dirs: &Dirs, options: &RecoverOp
 
 /// Keeps a running member degraded across restarts, until a leader has repaired it or the operator accepts its files.
 pub fn mark(disk: &dyn Disk, dirs: &Dirs, why: &str) -> StorageResult<()> {
-    replace_file(disk, &dirs.snapshots, DEGRADED_MARKER, why.as_bytes())
+    Marker::store(disk, dirs, Kind::Lost, why)
 }
 
 pub fn is_degraded(disk: &dyn Disk, dirs: &Dirs) -> bool {

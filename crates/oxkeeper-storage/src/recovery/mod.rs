@@ -18,6 +18,7 @@ pub mod decision;
 pub mod degraded;
 pub mod gap;
 pub mod identity;
+mod marker;
 pub(crate) mod pairing;
 pub mod replaced;
 pub mod restore;
