@@ -10,9 +10,12 @@ use oxkeeper_storage::log::{LogOptions, LogWriter};
 use oxkeeper_storage::names::{ACCEPTED_EPOCH, CURRENT_EPOCH, DEGRADED_MARKER, LAST_SYNCED};
 use oxkeeper_storage::recover::{Epochs, Recovered};
 use oxkeeper_storage::recovery::accept_loss::accept_loss_after;
+use oxkeeper_storage::recovery::degraded::recover_and_classify;
 use oxkeeper_storage::recovery::gap::txns_between;
+use oxkeeper_storage::recovery::identity::{self, HistoryRecord};
+use oxkeeper_storage::recovery::rollback::DataState;
 use oxkeeper_storage::scrub::{Pace, scrub};
-use oxkeeper_storage::{Disk, Persister, StorageError, StorageResult, recover_member};
+use oxkeeper_storage::{Dirs, Disk, Persister, StorageError, StorageResult, recover_member};
 use oxkeeper_types::persist::{Persist, Persisted};
 use oxkeeper_types::{Epoch, Zxid};
 use server::{Server, apply, has_nodes};
@@ -43,7 +46,10 @@ fn persister(server: &Server, recovered: &Recovered) -> Persister {
 /// A member with three epochs of history, and a snapshot and log roll in the second. It has also accepted a fourth
 /// epoch.
 fn member() -> Server {
-    let mut server = Server::new();
+    member_on(Server::new())
+}
+
+fn member_on(mut server: Server) -> Server {
     (server.options.epochs, server.options.heals) = (true, true);
     let mut recovered = start(&server).unwrap();
     let mut persister = persister(&server, &recovered);
@@ -398,4 +404,23 @@ fn scrub_finds_corruption_and_whether_recovery_needs_the_file() {
     // The pace callback can cancel the scrub.
     let cancel: Pace = Arc::new(|_| Err(std::io::Error::other("over")));
     assert!(scrub(Arc::new(server.disk.clone()), &server.dirs, cancel).is_err());
+}
+
+#[test]
+fn a_member_without_its_log_volume_is_degraded_until_that_returns() {
+    let server = member_on(Server::with_dirs(Dirs::new(Path::new("/data"), Some(Path::new("/logs")))));
+    let record = identity::reconcile(None, &start(&server).unwrap(), &server.dirs, &mut || 1);
+    record.store(&server.disk, &server.dirs).unwrap();
+    // As with forceSync=no.
+    server.disk.remove(&server.dirs.snapshots.join(LAST_SYNCED)).unwrap();
+    let (snapshots, unmounted) = (server.snapshots(), Dirs::new(Path::new("/data"), Some(Path::new("/empty"))));
+    for _ in 0..2 {
+        let (recovered, state) =
+            recover_and_classify(Arc::new(server.disk.clone()), &unmounted, &server.options).unwrap();
+        assert!(recovered.report.wound.unwrap().contains("Mount that volume"));
+        assert_eq!((state, &server.snapshots()), (DataState::RolledBack(Zxid(z(2, 3))), &snapshots));
+        record.store(&server.disk, &unmounted).unwrap();
+    }
+    let recovered = start(&server).unwrap();
+    assert_eq!((recovered.last, recovered.report.wound), (Zxid(z(3, 3)), None));
 }

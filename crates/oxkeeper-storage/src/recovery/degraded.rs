@@ -18,6 +18,7 @@ use crate::recover::{
 use crate::recovery::gap::Hole;
 use crate::recovery::identity;
 use crate::recovery::marker::{Kind, Marker};
+use crate::recovery::pairing::Mismatch;
 use crate::recovery::rollback::{self, DataState};
 use crate::staged_disk;
 use oxkeeper_tree::Tree;
@@ -41,7 +42,10 @@ pub fn recover_and_classify(
     dirs: &Dirs,
     options: &RecoverOptions,
 ) -> StorageResult<(Recovered, DataState)> {
-    identity::check_pairing(&*disk, dirs, options)?;
+    let lacks_logs = options.heals && Mismatch::find(&*disk, dirs, options)? == Some(Mismatch::NoLogs);
+    if !lacks_logs {
+        identity::check_pairing(&*disk, dirs, options)?;
+    }
     prepare_dirs(&*disk, dirs, options)?;
     let mark = Marker::load(&*disk, dirs);
     if let Some(Marker { kind, why }) = mark.clone() {
@@ -55,6 +59,19 @@ pub fn recover_and_classify(
             return Ok((degraded(&*disk, dirs, options, why, None)?, DataState::NotRolledBack));
         }
     }
+    // A degraded start pairs the empty directory with this one, so afterwards only the marker shows what is missing.
+    let lacked_logs = mark.as_ref().is_some_and(|mark| mark.kind == Kind::NoLogs);
+    if lacks_logs || (lacked_logs && !identity::has_logs(&*disk, dirs)?) {
+        let rolled_back = rolled_back_to(&disk, dirs, options, None)?;
+        return resume_or_degrade(
+            disk,
+            dirs,
+            options,
+            Marker { kind: Kind::NoLogs, why: Mismatch::NoLogs.describe(dirs) },
+            rolled_back,
+            None,
+        );
+    }
     let recovered = match staged_disk::on_success(&disk, |disk| recover(disk, dirs, options)) {
         Err(refusal) if options.heals && is_loss(&refusal) => return handle_loss(disk, dirs, options, &refusal),
         other => other?,
@@ -67,7 +84,6 @@ pub fn recover_and_classify(
     Ok((recovered, if resumed { DataState::Resumed } else { DataState::NotRolledBack }))
 }
 
-/// Applies an approved restore, or marks the member as degraded.
 fn handle_loss(
     disk: Arc<dyn Disk>,
     dirs: &Dirs,
@@ -76,12 +92,8 @@ fn handle_loss(
 ) -> StorageResult<(Recovered, DataState)> {
     // Only `.lastSynced` can confirm that a hole was filled.
     let hole = LastSynced::load(&*disk, dirs)?.and_then(|_| Hole::of(refusal, &*disk, dirs));
-    let rolled_back = rolled_back_to(&disk, dirs, options, refusal, hole.as_ref())?;
-    if let Some(last) = rolled_back
-        && rollback::is_approved(&*disk, dirs, last)?
-    {
-        return Ok((accept_files(disk, dirs, options)?, DataState::Resumed));
-    }
+    let may_be_consistent = hole.is_none() || matches!(refusal, StorageError::LostLog { .. });
+    let rolled_back = if may_be_consistent { rolled_back_to(&disk, dirs, options, hole.as_ref())? } else { None };
     let lacks_snapshot =
         matches!(refusal, StorageError::LogsWithoutSnapshot { .. } | StorageError::NoReadableSnapshot { .. });
     let kind = match hole {
@@ -89,7 +101,23 @@ fn handle_loss(
         None if rolled_back.is_some() || lacks_snapshot => Kind::Recheck,
         None => Kind::Lost,
     };
-    let why = refusal.fact();
+    resume_or_degrade(disk, dirs, options, Marker { kind, why: refusal.fact() }, rolled_back, hole)
+}
+
+/// Applies an approved restore, or marks the member as degraded.
+fn resume_or_degrade(
+    disk: Arc<dyn Disk>,
+    dirs: &Dirs,
+    options: &RecoverOptions,
+    Marker { kind, why }: Marker,
+    rolled_back: Option<Zxid>,
+    hole: Option<Hole>,
+) -> StorageResult<(Recovered, DataState)> {
+    if let Some(last) = rolled_back
+        && rollback::is_approved(&*disk, dirs, last)?
+    {
+        return Ok((accept_files(disk, dirs, options)?, DataState::Resumed));
+    }
     Marker::store(&*disk, dirs, kind, &why)?;
     let state = rolled_back.map_or(DataState::NotRolledBack, DataState::RolledBack);
     Ok((degraded(&*disk, dirs, options, why, hole)?, state))
@@ -100,12 +128,8 @@ fn rolled_back_to(
     disk: &Arc<dyn Disk>,
     dirs: &Dirs,
     options: &RecoverOptions,
-    refusal: &StorageError,
     hole: Option<&Hole>,
 ) -> StorageResult<Option<Zxid>> {
-    if hole.is_some() && !matches!(refusal, StorageError::LostLog { .. }) {
-        return Ok(None);
-    }
     let without_peers = RecoverOptions { heals: false, recent_max: 0, ..options.clone() };
     let Recovered { last, report, .. } = match recover(Arc::new(OverlayDisk::new(disk.clone())), dirs, &without_peers) {
         Err(error) if is_loss(&error) => return Ok(None),

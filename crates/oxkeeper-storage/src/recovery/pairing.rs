@@ -10,30 +10,60 @@ use crate::recover::RecoverOptions;
 use oxkeeper_types::Epoch;
 use std::io;
 
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Mismatch {
+    NoLogs,
+    /// Peers must not repair this: a start would overwrite `.dataDir`, the only evidence of whose logs these are.
+    NoSnapshots,
+    Foreign,
+}
+
+impl Mismatch {
+    pub fn find(disk: &dyn Disk, dirs: &Dirs, options: &RecoverOptions) -> StorageResult<Option<Mismatch>> {
+        let has_snapshots = disk.is_dir(&dirs.snapshots) && !list_snapshots(disk, &dirs.snapshots)?.is_empty();
+        let record = if has_snapshots { HistoryRecord::load(disk, &dirs.snapshots)? } else { None };
+        let pairing = if dirs.are_one() { None } else { read_text(disk, &dirs.logs.join(PAIRING_FILE))? };
+        Ok(match (has_snapshots, has_logs(disk, dirs)?, pairing) {
+            (true, false, None) if expects_log_dir(disk, dirs, record.as_ref())? => Some(Mismatch::NoLogs),
+            (false, true, Some(_))
+                if !disk.exists(&dirs.snapshots.join(HISTORY_FILE)) && !options.trust_empty_snapshot =>
+            {
+                Some(Mismatch::NoSnapshots)
+            }
+            (true, true, Some(theirs)) if record.is_some_and(|record| is_foreign(&record.pairing(), &theirs)) => {
+                Some(Mismatch::Foreign)
+            }
+            _ => None,
+        })
+    }
+
+    pub fn describe(self, dirs: &Dirs) -> String {
+        let (snapshots, logs) = (dirs.snapshots.display(), dirs.logs.display());
+        match self {
+            Mismatch::NoLogs => format!(
+                "this server kept its transaction logs in a separate dataLogDir, but {logs} is empty. Mount that volume, or \
+                 correct dataLogDir"
+            ),
+            Mismatch::NoSnapshots => {
+                format!(
+                    "{logs} holds transaction logs, but {snapshots} is empty. Mount that volume, or correct dataDir"
+                )
+            }
+            Mismatch::Foreign => format!(
+                "the snapshots in {snapshots} and the logs in {logs} belong to different ensembles. Check dataDir, \
+                 dataLogDir and their mounts"
+            ),
+        }
+    }
+}
+
 /// Fails if one of `dataDir` and `dataLogDir` is not mounted, or belongs to another ensemble. Changes nothing.
 pub fn check_pairing(disk: &dyn Disk, dirs: &Dirs, options: &RecoverOptions) -> StorageResult<()> {
-    let has_snapshots = disk.is_dir(&dirs.snapshots) && !list_snapshots(disk, &dirs.snapshots)?.is_empty();
-    let record = if has_snapshots { HistoryRecord::load(disk, &dirs.snapshots)? } else { None };
-    let pairing = if dirs.are_one() { None } else { read_text(disk, &dirs.logs.join(PAIRING_FILE))? };
-    let (snapshots, logs) = (dirs.snapshots.display(), dirs.logs.display());
-    let problem = match (has_snapshots, has_logs(disk, dirs)?, pairing) {
-        (true, false, None) if expects_log_dir(disk, dirs, record.as_ref())? => format!(
-            "this server kept its transaction logs in a separate dataLogDir, but {logs} is empty. Mount that volume, or \
-             correct dataLogDir. If the logs are lost, `oxkeeper rejoin ZOO_CFG` copies the ensemble's data, and \
-             `oxkeeper verify ZOO_CFG` shows how to continue from the snapshot"
-        ),
-        (false, true, Some(_)) if !disk.exists(&dirs.snapshots.join(HISTORY_FILE)) && !options.trust_empty_snapshot => {
-            format!(
-                "{logs} holds transaction logs, but {snapshots} is empty. Mount that volume, or correct dataDir. If the \
-                 snapshots are lost, `oxkeeper rejoin ZOO_CFG` copies the ensemble's data"
-            )
-        }
-        (true, true, Some(theirs)) if record.is_some_and(|record| is_foreign(&record.pairing(), &theirs)) => format!(
-            "the snapshots in {snapshots} and the logs in {logs} belong to different ensembles. Check dataDir, \
-             dataLogDir and their mounts"
-        ),
-        _ => return Ok(()),
-    };
+    let Some(mismatch) = Mismatch::find(disk, dirs, options)? else { return Ok(()) };
+    let mut problem = mismatch.describe(dirs);
+    if options.epochs && mismatch != Mismatch::Foreign {
+        problem += ". If the volume is lost, `oxkeeper resolve --discard ZOO_CFG` copies the ensemble's data";
+    }
     Err(StorageError::io(PAIRING_ACTION, &dirs.snapshots, io::Error::other(problem)))
 }
 

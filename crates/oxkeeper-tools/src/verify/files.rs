@@ -4,9 +4,7 @@ use super::progress;
 use oxkeeper_storage::epoch_file::read_epoch;
 use oxkeeper_storage::frozen_view::freeze;
 use oxkeeper_storage::log::reader::{LogFileReader, Next, Opened, Stop};
-use oxkeeper_storage::names::{
-    ACCEPTED_EPOCH, CURRENT_EPOCH, LogFile, SnapshotFile, is_tmp_name, list_logs, list_snapshots,
-};
+use oxkeeper_storage::names::{ACCEPTED_EPOCH, CURRENT_EPOCH, LogFile, SnapshotFile, is_tmp_name, list_snapshots};
 use oxkeeper_storage::snapshot::{looks_valid, verify};
 use oxkeeper_storage::{Dirs, Disk, StorageError, StorageResult};
 use serde::{Serialize, Serializer};
@@ -48,7 +46,7 @@ impl FileReport {
 pub fn check_all(dirs: &Dirs) -> StorageResult<Vec<FileReport>> {
     let (bar, disk) = progress::track(progress::FILES);
     let disk = &freeze(disk, dirs)?;
-    let (snapshots, logs) = (list_snapshots(disk, &dirs.snapshots)?, list_logs(disk, &dirs.logs)?);
+    let (snapshots, logs) = (list_snapshots(disk, &dirs.snapshots)?, super::logs(disk, dirs)?);
     bar.set_length(snapshots.iter().map(|file| file.length).chain(logs.iter().map(|file| file.length)).sum());
     let (mut found, mut done) = (Vec::new(), 0);
     let snapshots = snapshots.iter().map(|file| (check_snapshot(disk, file), file.length));

@@ -12,11 +12,11 @@ use crate::java::numbers::decode_long;
 use crate::place::{Place, ReadConfig, cannot};
 use oxkeeper_storage::findings::{Finding, Weight};
 use oxkeeper_storage::frozen_view::freeze;
-use oxkeeper_storage::names::{list_logs, list_snapshots};
+use oxkeeper_storage::names::{LogFile, list_logs, list_snapshots};
 use oxkeeper_storage::recovery::accept_loss::{accept_loss_after, last_kept, last_recoverable};
 use oxkeeper_storage::recovery::degraded::is_degraded;
 use oxkeeper_storage::recovery::identity::has_data;
-use oxkeeper_storage::{DirLock, OverlayDisk, RealDisk, StorageError, recover_member};
+use oxkeeper_storage::{DirLock, Dirs, Disk, OverlayDisk, RealDisk, StorageError, recover_member};
 use oxkeeper_types::Zxid;
 use report::{Report, Start, Verdict};
 use std::process::ExitCode;
@@ -112,8 +112,13 @@ fn check(words: &[String], read_config: ReadConfig<'_>, console: &mut Console<'_
 /// A degraded member gets a report even without data, because the report names the way to recover.
 fn is_empty(Place { dirs, .. }: &Place) -> Result<bool, StorageError> {
     Ok(list_snapshots(&RealDisk, &dirs.snapshots)?.is_empty()
-        && list_logs(&RealDisk, &dirs.logs)?.is_empty()
+        && logs(&RealDisk, dirs)?.is_empty()
         && !is_degraded(&RealDisk, dirs))
+}
+
+/// An empty volume has no `version-2`.
+fn logs(disk: &dyn Disk, dirs: &Dirs) -> Result<Vec<LogFile>, StorageError> {
+    if disk.exists(&dirs.logs) { list_logs(disk, &dirs.logs) } else { Ok(Vec::new()) }
 }
 
 /// Locks the directories, so that no server uses them while files are moved.
@@ -158,7 +163,7 @@ fn inspect_once(place: &Place, served: bool) -> Result<Report, StorageError> {
             Start::refused(&refusal, kept)
         }
     };
-    if list_logs(&RealDisk, &place.dirs.logs)?.is_empty() {
+    if logs(&RealDisk, &place.dirs)?.is_empty() {
         let text = format!(
             "warning: {} holds no transaction log, so any writes after the newest snapshot are missing. If the server \
              has a dataLogDir, pass it with --log-dir",
