@@ -178,6 +178,7 @@ pub(crate) fn on_replacement(disk: &dyn Disk, dirs: &Dirs) -> StorageResult<()> 
 
 /// Makes the files as they are the member's whole history, and drops the evidence that there was more.
 pub(crate) fn accept_files(disk: Arc<dyn Disk>, dirs: &Dirs, options: &RecoverOptions) -> StorageResult<Recovered> {
+    prepare_dirs(&*disk, dirs, options)?;
     let promised = promised(&*disk, dirs)?;
     let mut recovered = recover(disk.clone(), dirs, &RecoverOptions { heals: false, ..options.clone() })?;
     if let Some(Epochs { accepted, current }) = &mut recovered.epochs {
