@@ -119,16 +119,16 @@ pub struct Damage {
 }
 
 const RESTORE_ADVICE: &str = "Restore a backup or, if the rest of the ensemble is healthy, run \
-    `oxkeeper rejoin ZOO_CFG` so that this server resyncs";
+    `oxkeeper resolve --discard ZOO_CFG` so that this server resyncs";
 /// What to do about a damaged log.
-pub const LOG_ADVICE: &str = "If the rest of the ensemble is healthy, run `oxkeeper rejoin ZOO_CFG` so that this server \
-    resyncs. Otherwise run `oxkeeper verify` to see what can be recovered (docs/guide/recovery.md)";
+pub const LOG_ADVICE: &str = "If the rest of the ensemble is healthy, run `oxkeeper resolve --discard ZOO_CFG` so that \
+    this server resyncs. Otherwise run `oxkeeper verify ZOO_CFG` to see what can be recovered (docs/guide/recovery.md)";
 /// What to do about a damaged snapshot.
 pub const SNAPSHOT_ADVICE: &str = "The server falls back to an older snapshot and the logs after it, if they exist. \
     Remove the file once the server is up";
 /// What to do about a gap between transactions.
 pub const GAP_ADVICE: &str = "A log file or a snapshot is missing. Restore a backup or, if the rest of the ensemble \
-    is healthy, run `oxkeeper rejoin ZOO_CFG` so that this server resyncs";
+    is healthy, run `oxkeeper resolve --discard ZOO_CFG` so that this server resyncs";
 
 impl StorageError {
     pub fn io(action: &'static str, path: &Path, source: io::Error) -> StorageError {

@@ -449,7 +449,7 @@ impl Replayer {
             offset: record.offset,
             zxid: record.zxid,
             what: format!("its checksum is valid, but {e}"),
-            advice: "A newer release may have written it. Start that release, or run `oxkeeper rejoin ZOO_CFG` \
+            advice: "A newer release may have written it. Start that release, or run `oxkeeper resolve --discard ZOO_CFG` \
                      so that this server resyncs from its ensemble",
         })?;
         let mismatches = self.tree.digest_mismatches();

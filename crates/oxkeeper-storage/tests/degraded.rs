@@ -13,11 +13,12 @@ use oxkeeper_storage::recovery::accept_loss::accept_loss_after;
 use oxkeeper_storage::recovery::degraded::recover_and_classify;
 use oxkeeper_storage::recovery::gap::txns_between;
 use oxkeeper_storage::recovery::identity::{self, HistoryRecord};
+use oxkeeper_storage::recovery::resolve::{Decision, Request};
 use oxkeeper_storage::recovery::rollback::DataState;
 use oxkeeper_storage::scrub::{Pace, scrub};
 use oxkeeper_storage::{Dirs, Disk, Persister, StorageError, StorageResult, recover_member};
 use oxkeeper_types::persist::{Persist, Persisted};
-use oxkeeper_types::{Epoch, Zxid};
+use oxkeeper_types::{Epoch, Millis, Zxid};
 use server::{Server, apply, has_nodes};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -423,4 +424,30 @@ fn a_member_without_its_log_volume_is_degraded_until_that_returns() {
     }
     let recovered = start(&server).unwrap();
     assert_eq!((recovered.last, recovered.report.wound), (Zxid(z(3, 3)), None));
+}
+
+#[test]
+fn keeping_a_history_ends_the_degraded_state_and_needs_its_last_zxid() {
+    let server = member();
+    server.disk.remove(&server.dirs.log_path(Zxid(z(3, 1)))).unwrap();
+    assert!(start(&server).unwrap().report.wound.is_some());
+    let keep = |last| Decision::Keep(Zxid(last)).apply(Arc::new(server.disk.clone()), &server.dirs, &server.options);
+    assert!(keep(z(3, 3)).unwrap_err().contains("ends at zxid 0x200000006"));
+    keep(z(2, 6)).unwrap();
+    assert_eq!(start(&server).unwrap().last, Zxid(z(2, 6)));
+    assert!(HistoryRecord::load(&server.disk, &server.dirs.snapshots).unwrap().unwrap().is_chosen);
+}
+
+#[test]
+fn a_resolve_request_expires_and_is_taken_once() {
+    let Server { disk, dirs, .. } = member();
+    let [request, other] = [100_000, 100_001].map(|time| Request::new(Decision::Keep(Zxid(26)), Millis(time), true));
+    request.submit(&disk, &dirs).unwrap();
+    assert!(other.submit(&disk, &dirs).is_err());
+    assert_eq!(Request::find(&disk, &dirs, Millis(101_000)), Some(Ok(request)));
+    assert!([0, 200_000].iter().all(|now| Request::find(&disk, &dirs, Millis(*now)).unwrap().is_err()));
+    assert!(Request::take(&disk, &dirs).unwrap() && !Request::take(&disk, &dirs).unwrap());
+    request.report(&disk, &dirs, &Err("no".into())).unwrap();
+    assert_eq!(other.take_outcome(&disk, &dirs).unwrap(), None);
+    assert_eq!(request.take_outcome(&disk, &dirs).unwrap(), Some(Err("no".into())));
 }

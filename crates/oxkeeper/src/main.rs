@@ -12,6 +12,7 @@ mod huge_pages;
 mod logging;
 mod names;
 mod quickstart;
+mod resolve;
 mod server;
 #[cfg(all(target_os = "linux", target_env = "gnu", target_feature = "crt-static"))]
 mod static_resolver;
@@ -54,6 +55,8 @@ enum Command {
     Restore(oxkeeper_backup::RestoreArguments),
     /// Show the history of a node from a data directory or a backup
     Changes(changes::ChangesArguments),
+    /// Keep or discard a server's history, whether it is running or stopped
+    Resolve(resolve::ResolveArguments),
     /// Move a stopped member's data aside, so that it copies the ensemble's
     #[command(after_help = "The files go to version-2/replaced-ZXID; nothing is deleted.\n\n\
                             Example:\n  oxkeeper rejoin /etc/oxkeeper/zoo.cfg")]
@@ -132,6 +135,7 @@ fn main() -> ExitCode {
         Command::Healthcheck(arguments) => healthcheck::run(arguments),
         Command::Backup(arguments) => arguments.run(),
         Command::Rejoin { zoo_cfg } => oxkeeper_tools::rejoin::run(server::place_in(&zoo_cfg)),
+        Command::Resolve(arguments) => resolve::run(&arguments),
         Command::Restore(arguments) => arguments.run(),
         Command::Changes(arguments) => arguments.run(),
         Command::Completions { shell } => generate::completions(shell),

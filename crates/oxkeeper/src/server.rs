@@ -12,8 +12,9 @@ use oxkeeper_server::shared::options::FileOptions;
 use oxkeeper_server::startup::{StartError, lock_resources};
 use oxkeeper_server::storage::RealDisk;
 use oxkeeper_server::storage::recovery::accept_loss::{accept_loss_after, advice, last_kept};
+use oxkeeper_server::storage::recovery::resolve::{ZOO_CFG, keep_advice, quoted_path};
 use oxkeeper_server::util::clock::Clock;
-use oxkeeper_server::util::random;
+use oxkeeper_server::util::{command_target, random};
 use oxkeeper_server::{Failure, FailureKind, Server};
 use oxkeeper_tools::place::Place;
 use oxkeeper_types::Zxid;
@@ -62,6 +63,7 @@ pub fn run(arguments: &ServerArguments) -> ExitCode {
     unsafe { oxkeeper_sasl::export_krb5_config(&config.properties) };
     let _log = logging::start(&config.log, config.my_id.map(|id| id.0));
     tracing::info!("Starting {}", crate::version());
+    config.config_file.iter().for_each(|file| command_target::set(file));
     config.warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
     if let Some(ensemble) = &config.ensemble {
         tracing::info!("Starting quorum peer, myid={}", ensemble.my_id.0);
@@ -133,7 +135,7 @@ fn serve(config: &ServerConfig, http: HttpOptions, accepted: Option<Zxid>) -> Ex
             if let Some(audit) = audit {
                 AuditLog::tell_of_failed_start(audit, Clock::wall());
             }
-            let text = with_advice(&error, &files);
+            let text = with_advice(&error, &files, config.config_file.as_deref());
             return failed(&text, u8::try_from(error.exit_code()).unwrap_or(1));
         }
     };
@@ -179,13 +181,16 @@ fn set_aside(files: &FileOptions, last: Zxid) -> Result<(), StartError> {
     Ok(())
 }
 
-/// The error, and the `--accept-data-loss-after` value that would let the server start, if there is one.
-fn with_advice(error: &StartError, files: &FileOptions) -> String {
+/// The error, and the command that would let the server start, if there is one.
+fn with_advice(error: &StartError, files: &FileOptions, config: Option<&Path>) -> String {
     let StartError::Storage(refusal) = error else { return error.to_string() };
-    match last_kept(Arc::new(RealDisk), &files.dirs, &files.recover, refusal) {
-        Ok(Some(last)) => format!("{refusal}. {}", advice(last)),
+    let config = config.map(quoted_path);
+    let text = refusal.to_string().replace(ZOO_CFG, config.as_deref().unwrap_or(ZOO_CFG));
+    match (last_kept(Arc::new(RealDisk), &files.dirs, &files.recover, refusal), config) {
+        (Ok(Some(last)), Some(config)) => format!("{text}. {}", keep_advice(last, &config, &files.recover)),
+        (Ok(Some(last)), None) => format!("{text}. {}", advice(last)),
         // The original error already explains why the files cannot be read.
-        Ok(None) | Err(_) => refusal.to_string(),
+        (Ok(None) | Err(_), _) => text,
     }
 }
 

@@ -32,6 +32,7 @@ mod quickstart;
 mod quorum_port;
 mod quorum_sasl;
 mod recipes;
+mod resolve;
 mod restores;
 mod scripted;
 mod scripted_leaders;

@@ -38,7 +38,7 @@ for id in 1 2; do
   rm "$root"/var/lib/oxkeeper/version-2/*
   cp "$work"/backup/monday/version-2/* "$root/var/lib/oxkeeper/version-2"
   systemctl start oxkeeper
-  ZXID=$(grep -Eo 'accept-data-loss-after 0x[0-9a-f]+' "$root/journal.out" | tail -n 1 | cut -d ' ' -f 2)
+  ZXID=$(grep -Eo 'keep 0x[0-9a-f]+' "$root/journal.out" | tail -n 1 | cut -d ' ' -f 2)
   export ZXID
   section "Accept data loss"
 done

@@ -40,11 +40,23 @@ impl Access {
 
 pub(super) async fn authorise(app: &Arc<App>, request: &Parts, command: &Guarded) -> Access {
     let mut ids = vec![auth::ip_id(Caller::of(request).address)];
-    Access { result: check(app, request, command, &mut ids).await, ids }
+    Access { result: check(app, request, command, true, &mut ids).await, ids }
+}
+
+/// A member that has not synchronised uses the ACL in its own files. If it has no data, only the super user is admitted.
+pub(super) async fn authorise_without_leader(app: &Arc<App>, request: &Parts, command: &Guarded) -> Access {
+    let mut ids = vec![auth::ip_id(Caller::of(request).address)];
+    Access { result: check(app, request, command, false, &mut ids).await, ids }
 }
 
 /// Every refusal that does not depend on the credentials comes first, so that none can confirm a password.
-async fn check(app: &Arc<App>, request: &Parts, command: &Guarded, presented: &mut Vec<Id>) -> Result<(), Failure> {
+async fn check(
+    app: &Arc<App>,
+    request: &Parts,
+    command: &Guarded,
+    needs_leader: bool,
+    presented: &mut Vec<Id>,
+) -> Result<(), Failure> {
     let header = request.headers.get(header::AUTHORIZATION);
     let header =
         header.ok_or_else(|| Failure::new(StatusCode::UNAUTHORIZED, "Auth info is missing for the command"))?;
@@ -52,10 +64,14 @@ async fn check(app: &Arc<App>, request: &Parts, command: &Guarded, presented: &m
     if !command.enabled {
         return Err(unavailable(format!("disabled by admin.{}.enabled=false", command.name)));
     }
-    let acl = app.on_worker(root_acl).await.ok_or_else(|| {
-        let cause = "it cannot check the ACL of / until it has synchronised with a leader";
-        unavailable(format!("{}: {cause}", Failure::not_serving().reason))
-    })?;
+    let acl = match app.on_worker(root_acl).await {
+        None if needs_leader => {
+            let cause = "it cannot check the ACL of / until it has synchronised with a leader";
+            return Err(unavailable(format!("{}: {cause}", Failure::not_serving().reason)));
+        }
+        None => app.on_worker(recovered_root_acl).await,
+        acl => acl,
+    };
     let header = str::from_utf8(header.as_bytes()).unwrap_or_default();
     let (scheme, data) = header.split_once(' ').map_or((header, None), |(scheme, data)| (scheme, Some(data)));
     // Without a colon, the text may be a password.
@@ -71,7 +87,7 @@ async fn check(app: &Arc<App>, request: &Parts, command: &Guarded, presented: &m
         let identity = identity.map_err(|cause| Refusal { response: unauthenticated(), cause })?;
         identity.ids().iter().for_each(|id| auth::add_id(presented, id.clone()));
         // A wrong `sasl` password gets 401, so 403 would confirm a right one. A wrong `digest` password is just another identity.
-        require_admin(app, &acl, identity.ids()).map_err(|refusal| {
+        require_admin(app, acl.as_deref(), identity.ids()).map_err(|refusal| {
             if scheme == "sasl" { Refusal { response: unauthenticated(), ..refusal } } else { refusal }
         })
     };
@@ -107,10 +123,15 @@ fn authenticate(app: &App, request: &Parts, scheme: &str, data: Option<&str>) ->
     Ok(identity)
 }
 
-fn require_admin(app: &App, acl: &[Acl], ids: &[Id]) -> Result<(), Refusal> {
+fn require_admin(app: &App, acl: Option<&[Acl]>, ids: &[Id]) -> Result<(), Refusal> {
     let (options, commands) = (&app.backend.reporter.serving.options, &app.options.commands);
     let forbidden =
         |text: &str, cause: &str| Refusal { response: Failure::new(StatusCode::FORBIDDEN, text), cause: cause.into() };
+    let Some(acl) = acl else {
+        let cause = "this server has no data to check the ACL of / against, so it admits only the super user";
+        let is_super = ids.iter().any(|id| id.scheme == "super");
+        return if is_super { Ok(()) } else { Err(forbidden(&format!("Not authorized: {cause}"), cause)) };
+    };
     if !has_all_permissions(options, acl, ids) {
         return Err(forbidden("Not authorized", "the identity does not have all permissions on /"));
     }
@@ -139,6 +160,12 @@ pub(super) fn root_acl(app: &App) -> Option<Vec<Acl>> {
     // Read the flag first: it is set after the tree is synchronised.
     let state = server.mode.has_synchronised().then(|| server.handover.read())?;
     state.tree.node("/").filter(|_| state.tree.last_processed() != Zxid::NONE).map(|root| root.acl().to_vec())
+}
+
+/// `None` for a degraded or emptied member, whose open ACL proves nothing.
+fn recovered_root_acl(app: &App) -> Option<Vec<Acl>> {
+    let state = app.backend.reporter.serving.handover.read();
+    state.tree.node("/").filter(|_| state.tree.last_processed() > Zxid::ZERO).map(|root| root.acl().to_vec())
 }
 
 /// The caller's `x509` identity, if the client port would accept its certificate now.

@@ -14,6 +14,7 @@ use oxkeeper_machine::time::{Duration, Instant};
 use oxkeeper_replica::audit::AuditRecord;
 use oxkeeper_replica::auth::joined_user_names;
 use oxkeeper_replica::options::AuthOptions;
+use oxkeeper_storage::recovery::resolve::Decision;
 use oxkeeper_types::limits::AUDIT_BYTES_MAX;
 use oxkeeper_types::{CreateMode, Id, Millis, Perms, ServerId, SessionId};
 use std::path::PathBuf;
@@ -57,6 +58,7 @@ pub(crate) enum AdminOperation {
     MoveLeader { target: Option<ServerId> },
     ShedConnections { percentage: Option<u64> },
     KillSession { target: Option<SessionId> },
+    Resolve { decision: Option<Decision> },
 }
 
 /// A lifecycle event of the server.
@@ -289,6 +291,7 @@ impl Lines {
         let (operation, key, argument) = match request.operation {
             AdminOperation::MoveLeader { target } => ("moveLeader", "target", target.map(|id| id.0.to_string())),
             AdminOperation::KillSession { target } => ("killSession", "target", target.map(|id| id.to_string())),
+            AdminOperation::Resolve { decision } => ("resolve", "decision", decision.map(|made| made.to_string())),
             AdminOperation::ShedConnections { percentage } => {
                 ("shedConnections", "percentage", percentage.map(|percentage| percentage.to_string()))
             }

@@ -4,6 +4,7 @@ pub mod disk_thread;
 pub mod recovery;
 mod replacement;
 pub(crate) mod reserve;
+pub(crate) mod resolve;
 pub(crate) mod scrub_thread;
 pub mod snapshot_thread;
 pub(crate) mod space_thread;

@@ -2,6 +2,7 @@
 
 use crate::shared::member_history::Startup;
 use crate::shared::options::FileOptions;
+use crate::util::command_target::command_target;
 use crate::util::random;
 use oxkeeper_machine::sync::Arc;
 use oxkeeper_machine::time::{Duration, Instant};
@@ -13,12 +14,11 @@ use oxkeeper_storage::recovery::accept_loss::last_recoverable;
 use oxkeeper_storage::recovery::degraded::recover_and_classify;
 use oxkeeper_storage::recovery::gap::Hole;
 use oxkeeper_storage::recovery::identity::{self, HistoryRecord, PAIRING_FILE};
+use oxkeeper_storage::recovery::resolve::ZOO_CFG;
 use oxkeeper_storage::recovery::rollback::DataState;
 use oxkeeper_storage::{Disk, Persister, StorageResult, last_synced};
-use oxkeeper_types::limits::RECORD_BYTES_MAX;
 use oxkeeper_types::{Epoch, Zxid};
 use oxkeeper_zab::Durable;
-use std::path::Path;
 
 /// The recovered state.
 pub struct Loaded {
@@ -123,29 +123,14 @@ fn log_manual_recovery(disk: &Arc<dyn Disk>, files: &FileOptions, state: DataSta
             tracing::warn!("this server has no data and db.autocreate=false; restore a backup if no leader is elected")
         }
         Ok(last) => tracing::warn!(
-            "if too few intact servers remain to elect a leader, you can give up the writes after zxid {last}: stop this \
-             server, run `oxkeeper verify --accept-data-loss-after {last} {}` and start it again. Do this only on as \
-             many servers as a quorum needs, highest zxid first",
-            verify_arguments(files)
+            "if too few intact servers remain to elect a leader, you can give up the writes after zxid {last}: run \
+             `oxkeeper resolve --keep {last} {}`. Do this only on the server with the highest zxid",
+            command_target()
         ),
-        Err(refusal) => tracing::warn!("this server cannot recover without a leader: {refusal}"),
-    }
-}
-
-/// The arguments that point `oxkeeper verify` to these files, quoted for a shell.
-fn verify_arguments(FileOptions { dirs, recover, .. }: &FileOptions) -> String {
-    let quoted = |versioned: &Path| {
-        let mut dir = std::path::absolute(versioned).unwrap_or_else(|_| versioned.to_path_buf());
-        dir.pop();
-        format!("'{}'", dir.to_string_lossy().replace('\'', r"'\''"))
-    };
-    if recover.trust_empty_snapshot || recover.record_bytes_max > RECORD_BYTES_MAX {
-        // The files may not open with the default settings.
-        "PATH/TO/zoo.cfg".into()
-    } else if dirs.are_one() {
-        quoted(&dirs.snapshots)
-    } else {
-        format!("--log-dir {} {}", quoted(&dirs.logs), quoted(&dirs.snapshots))
+        Err(refusal) => {
+            let refusal = refusal.to_string().replace(ZOO_CFG, command_target());
+            tracing::warn!("this server cannot recover without a leader: {refusal}")
+        }
     }
 }
 

@@ -1,9 +1,11 @@
 //! The space thread: measures the volumes, maintains the reserves, decides when the disk is full, and with autopurge
-//! frees space before it is. `docs/guide/disk-space.md` lists the thresholds.
+//! frees space before it is. `docs/guide/disk-space.md` lists the thresholds. It also polls for `oxkeeper resolve`.
 
 use crate::persistence::reserve::Reserves;
+use crate::persistence::resolve;
 use crate::shared::core_queue::{CoreEvent, CoreQueue};
 use crate::shared::history::StorageContext;
+use crate::shared::server_state::ServerState;
 use crate::util::lock::lock;
 use oxkeeper_machine::sync::Arc;
 use oxkeeper_machine::sync::atomic::Ordering::SeqCst;
@@ -27,6 +29,7 @@ const LOW_MARGINS: u64 = 5;
 
 /// Makes `persister` write through the disk of `storage`. Does nothing if the disk does not report its size.
 pub(crate) fn start(
+    server: Arc<ServerState>,
     storage: StorageContext,
     core: Arc<CoreQueue>,
     reserves: Arc<Reserves>,
@@ -48,7 +51,7 @@ pub(crate) fn start(
     // Before the first client, so that a start on a full disk accepts no growth.
     monitor.estimate_snapshot();
     monitor.publish();
-    monitor.core.supervisor.clone().spawn("space", move || monitor.run()).map(Some)
+    monitor.core.supervisor.clone().spawn("space", move || monitor.run(&server)).map(Some)
 }
 
 struct Monitor {
@@ -87,7 +90,7 @@ impl Volume {
 }
 
 impl Monitor {
-    fn run(mut self) {
+    fn run(mut self, server: &ServerState) {
         let history = self.storage.history.clone();
         while !history.space.is_stopped() {
             self.estimate_snapshot();
@@ -100,6 +103,7 @@ impl Monitor {
             if self.publish() {
                 self.core.put_one(CoreEvent::Input(Input::Tick));
             }
+            resolve::poll(&*self.storage.disk, &self.storage.files.dirs, server, &self.core);
             history.space.wait(INTERVAL);
         }
     }

@@ -108,7 +108,7 @@ impl Context {
         let Context { storage, core, disk, metrics, reserves, .. } = self.clone();
         let storage = StorageContext { disk: reserves.disk_for(Writer::Log), ..storage };
         self.supervisor().on_halt(&disk, DiskQueue::stop);
-        let space = space_thread::start(storage.clone(), core.clone(), reserves, &mut persister)?;
+        let space = space_thread::start(self.server.clone(), storage.clone(), core.clone(), reserves, &mut persister)?;
         let server_id = ensemble.map_or(0, |ensemble| ensemble.zab.me.0);
         let thread = DiskThread { core, metrics, server: storage, queue: disk, persister, server_id };
         let supervisor = self.supervisor().clone();

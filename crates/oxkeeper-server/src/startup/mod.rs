@@ -63,6 +63,7 @@ fn start_components<R: CoreReplica + 'static>(
     build: impl FnOnce(Setup, &State, Now) -> R,
     created: &mut Option<Context>,
 ) -> Result<Instance, StartError> {
+    crate::persistence::resolve::finish(&host.disk, &settings.files);
     let restored = if http.is_some() { restore::finish(&settings, &host.disk, host.is_interrupted)? } else { None };
     let http = http.filter(|http| http.ports() > 0);
     let ServerSettings { replica: options, client: client_options, files, pause_monitor, ensemble, audit, features } =

@@ -1,6 +1,7 @@
 //! Small utilities that know nothing about the server.
 
 pub mod clock;
+pub mod command_target;
 pub mod lock;
 pub mod log_text;
 pub mod panics;

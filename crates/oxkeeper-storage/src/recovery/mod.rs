@@ -12,6 +12,7 @@
 //! | [`restore`] | Replaces the history with a tree from a backup |
 //! | [`replaced`] | Keeps what a leader, a restore or the operator replaces |
 //! | [`accept_loss`] | Gives up the unreadable end of a history on the operator's command |
+//! | [`resolve`] | Keeps or discards a history on the operator's command, also on a running server |
 
 pub mod accept_loss;
 pub mod decision;
@@ -21,5 +22,6 @@ pub mod identity;
 mod marker;
 pub(crate) mod pairing;
 pub mod replaced;
+pub mod resolve;
 pub mod restore;
 pub mod rollback;

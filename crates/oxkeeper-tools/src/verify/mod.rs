@@ -19,6 +19,7 @@ use oxkeeper_storage::recovery::identity::has_data;
 use oxkeeper_storage::{DirLock, Dirs, Disk, OverlayDisk, RealDisk, StorageError, recover_member};
 use oxkeeper_types::Zxid;
 use report::{Report, Start, Verdict};
+use std::path::Path;
 use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::Duration;
@@ -82,6 +83,7 @@ fn check(words: &[String], read_config: ReadConfig<'_>, console: &mut Console<'_
     }
     let args = parse(words)?;
     let place = args.place.ok_or_else(|| cannot(USAGE))?;
+    let config = Some(Path::new(place)).filter(|path| path.is_file());
     let place = Place::find(place, args.log_dir, read_config)?;
     if let Some(last) = args.accepted {
         accept_loss(&place, last, console)?;
@@ -96,7 +98,8 @@ fn check(words: &[String], read_config: ReadConfig<'_>, console: &mut Console<'_
             "{dir} holds no snapshot and no transaction log: there is no data. Check the path"
         )));
     }
-    let report = inspect(&place)?;
+    let mut report = inspect(&place)?;
+    config.iter().for_each(|config| report.start.name_config(config, &place.recover));
     if args.json {
         let text = serde_json::to_string_pretty(&report).expect("all keys are strings");
         writeln!(console.out, "{text}")?;

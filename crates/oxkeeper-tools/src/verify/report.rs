@@ -1,14 +1,16 @@
 //! The result of `verify`, as text or JSON.
 
 use super::files::{FileReport, State};
-use oxkeeper_storage::StorageError;
 use oxkeeper_storage::findings::{Finding, Weight};
 use oxkeeper_storage::recover::Recovered;
 use oxkeeper_storage::recovery::accept_loss::advice;
+use oxkeeper_storage::recovery::resolve::{ZOO_CFG, keep_advice, quoted_path};
+use oxkeeper_storage::{RecoverOptions, StorageError};
 use oxkeeper_types::Zxid;
 use serde::ser::SerializeMap;
 use serde::{Serialize, Serializer};
 use std::io::{self, Write};
+use std::path::Path;
 
 /// The numbers are exit codes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
@@ -41,6 +43,8 @@ pub struct Start {
     is_degraded: bool,
     /// If it would not serve: the zxid to pass to `--accept-data-loss-after`.
     kept: Option<Zxid>,
+    /// The command that accepts the loss, if the configuration file is known.
+    advice: Option<String>,
 }
 
 impl Start {
@@ -55,6 +59,12 @@ impl Start {
     }
     pub fn refused(refusal: &StorageError, kept: Option<Zxid>) -> Start {
         Start { refusal: Some(refusal.to_string()), kept, ..Start::default() }
+    }
+    /// Completes the advised commands.
+    pub fn name_config(&mut self, config: &Path, options: &RecoverOptions) {
+        let config = quoted_path(config);
+        self.refusal = self.refusal.take().map(|refusal| refusal.replace(ZOO_CFG, &config));
+        self.advice = self.kept.map(|kept| keep_advice(kept, &config, options));
     }
 }
 
@@ -114,8 +124,8 @@ impl Report {
                 "\nThe server would wait, without voting, for its peers to repair it. Accept data loss only if they cannot."
             )?;
         }
-        if let Some(kept) = self.start.kept {
-            writeln!(out, "{}.", advice(kept))?;
+        if let Some(advice) = self.start.advice.clone().or(self.start.kept.map(advice)) {
+            writeln!(out, "{advice}.")?;
         }
         let verdict = match self.verdict {
             Verdict::Fine => "fine",

@@ -1,9 +1,10 @@
-//! The `snapshot` and `restore` commands, and the checks that admit them.
+//! The `snapshot`, `restore` and `resolve` commands, and the checks that admit them.
 
+mod resolve;
 mod restore;
 mod snapshot;
 
-pub(super) use {restore::restore, snapshot::snapshot};
+pub(super) use {resolve::resolve, restore::restore, snapshot::snapshot};
 
 use super::auth::Guarded;
 use super::connection::Caller;

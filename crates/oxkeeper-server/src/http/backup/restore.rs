@@ -20,7 +20,7 @@ use std::time::Duration;
 use tokio::time::timeout;
 
 /// How long the restart waits for the client to take the response.
-const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
+pub(super) const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 
 pub(in crate::http) async fn restore(app: &Arc<App>, request: Request) -> Result<Response, Failure> {
     let (request, body) = request.into_parts();

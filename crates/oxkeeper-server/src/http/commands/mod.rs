@@ -9,7 +9,7 @@ mod shed;
 
 use super::response::{Failure, success};
 use super::{App, backup};
-use Action::{Always, Incident, KillSession, MoveLeader, Restore, Serving, Shed, Snapshot};
+use Action::{Always, Incident, KillSession, MoveLeader, Resolve, Restore, Serving, Shed, Snapshot};
 use axum::extract::Request;
 use axum::http::{Method, StatusCode, Uri, header};
 use axum::response::{Html, IntoResponse, Response};
@@ -28,6 +28,7 @@ enum Action {
     Shed,
     Snapshot,
     Restore,
+    Resolve,
     MoveLeader,
     Incident,
     KillSession,
@@ -55,6 +56,7 @@ const COMMANDS: &[(&[&str], Action)] = &[
     (&["observer_connection_stat_reset", "orst"], Serving(ensemble::reset_observers)),
     (&["observers", "obsr"], Serving(ensemble::observers)),
     (&["owner"], Incident),
+    (&["resolve"], Resolve),
     (&["restore", "rest"], Restore),
     (&["ruok"], Serving(|_, _| Ok(json!({})))),
     (&["server_stats", "srvr"], Serving(server::stats)),
@@ -81,7 +83,8 @@ pub(super) fn index(base: &str, method: &Method) -> Response {
         return wrong_method("", "GET");
     }
     let base = base.replace('&', "&amp;").replace('"', "&quot;");
-    let listed = COMMANDS.iter().filter(|(_, action)| !matches!(action, MoveLeader | Shed | Incident | KillSession));
+    let listed =
+        COMMANDS.iter().filter(|(_, action)| !matches!(action, Resolve | MoveLeader | Shed | Incident | KillSession));
     let links = listed.map(|(names, _)| format!("<a href=\"{base}/{0}\">{0}</a>\n<br/>\n", names[0]));
     Html(links.collect::<String>()).into_response()
 }
@@ -91,10 +94,10 @@ pub(super) async fn run(app: &Arc<App>, name: &str, request: Request) -> Respons
         return Failure::in_body(format!("Unknown command: {name}")).response(name);
     };
     match (action, request.method()) {
-        (Restore | MoveLeader | Shed | KillSession, &Method::POST)
+        (Restore | Resolve | MoveLeader | Shed | KillSession, &Method::POST)
         | (Snapshot | Incident, &Method::GET)
         | (Always(_) | Serving(_), &Method::GET | &Method::HEAD) => {}
-        (Restore | MoveLeader | Shed | KillSession, _) => return wrong_method(name, "POST"),
+        (Restore | Resolve | MoveLeader | Shed | KillSession, _) => return wrong_method(name, "POST"),
         _ => return wrong_method(name, "GET"),
     }
     let result = match action {
@@ -114,6 +117,7 @@ pub(super) async fn run(app: &Arc<App>, name: &str, request: Request) -> Respons
         Incident | KillSession => incident::run(app, names[0], request).await,
         Shed => shed::run(app, request).await,
         Snapshot => backup::snapshot(app, request).await,
+        Resolve => backup::resolve(app, request).await,
         Restore => backup::restore(app, request).await,
     };
     result.unwrap_or_else(|failure| failure.response(name))

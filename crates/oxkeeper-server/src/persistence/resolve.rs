@@ -1,0 +1,97 @@
+//! The server's side of `oxkeeper resolve`: notices a request, restarts, and applies it before recovery.
+
+use crate::shared::core_queue::{CoreEvent, CoreQueue};
+use crate::shared::options::FileOptions;
+use crate::shared::server_state::ServerState;
+use crate::util::clock::Clock;
+use crate::util::supervisor::FailureKind;
+use oxkeeper_machine::sync::Arc;
+use oxkeeper_machine::sync::mpsc::channel;
+use oxkeeper_machine::time::Duration;
+use oxkeeper_replica::output::Mode;
+use oxkeeper_storage::recovery::resolve::{Decision, Outcome, Request};
+use oxkeeper_storage::{Dirs, Disk};
+use oxkeeper_types::ensemble::{Ensemble, MemberRules};
+use oxkeeper_types::path::CONFIG;
+use oxkeeper_zab::quorum::Quorums;
+
+const CORE_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Refuses a decision that would harm a working quorum.
+pub(crate) fn admit(decision: Decision, server: &ServerState, core: &CoreQueue) -> Result<(), String> {
+    let reason = match (server.role(), decision) {
+        (Mode::Looking | Mode::ReadOnly, _) => return Ok(()),
+        (Mode::Standalone, _) => "this standalone server is serving, so there is nothing to resolve",
+        (_, Decision::Discard) => match is_dispensable(server, core) {
+            Some(true) => return Ok(()),
+            Some(false) => "this server is serving, and the other voters are no quorum without it",
+            None => "this server is serving, and cannot tell whether the other voters are a quorum without it",
+        },
+        _ => {
+            "this server is serving with a quorum, so its history has already won. Use --discard on members that differ"
+        }
+    };
+    Err(format!("{reason}. Nothing was changed"))
+}
+
+/// Only a leader knows which voters are synchronised; any other member goes by the membership.
+fn is_dispensable(server: &ServerState, core: &CoreQueue) -> Option<bool> {
+    let (to, from) = channel();
+    core.put_one(CoreEvent::Report(to));
+    let zab = from.recv_timeout(CORE_TIMEOUT).ok()?.zab?;
+    let text = String::from_utf8_lossy(server.handover.read().tree.node(CONFIG)?.data()?).into_owned();
+    let quorums = Quorums::of(&Ensemble::from_text(&text, MemberRules { multi_address: true }).ok()?);
+    let is_synced = |id| zab.learners.iter().any(|learner| learner.server == id && learner.synced);
+    Some(quorums.contains_where(|id| id != zab.me && (!zab.is_established_leader() || is_synced(id))))
+}
+
+/// Restarts the server if a command has left a request that it admits.
+pub(super) fn poll(disk: &dyn Disk, dirs: &Dirs, server: &ServerState, core: &CoreQueue) {
+    let Some(request) = pending(disk, dirs).filter(|request| request.is_awaited && !server.is_stopping()) else {
+        return;
+    };
+    match admit(request.decision, server, core) {
+        Ok(()) => restart(request.decision, core),
+        Err(refusal) => conclude(request, disk, dirs, || Err(refusal)),
+    }
+}
+
+pub(crate) fn restart(decision: Decision, core: &CoreQueue) {
+    core.supervisor.fail(FailureKind::RestartRequired, format!("restarting to apply `resolve {decision}`"));
+}
+
+/// Applies the request that caused this start, if there is one.
+pub(crate) fn finish(disk: &Arc<dyn Disk>, FileOptions { dirs, recover, .. }: &FileOptions) {
+    if let Some(request) = pending(&**disk, dirs) {
+        conclude(request, &**disk, dirs, || request.decision.apply(disk.clone(), dirs, recover));
+    }
+}
+
+fn pending(disk: &dyn Disk, dirs: &Dirs) -> Option<Request> {
+    // The simulator sends no requests, and counts every disk access.
+    if oxkeeper_machine::is_simulated() {
+        return None;
+    }
+    let ignore = |problem: &String| {
+        if Request::take(disk, dirs).unwrap_or(false) {
+            tracing::warn!("removed and ignored {problem}");
+        }
+    };
+    Request::find(disk, dirs, Clock::wall())?.inspect_err(ignore).ok()
+}
+
+/// Does nothing if the command has withdrawn the request meanwhile.
+fn conclude(request: Request, disk: &dyn Disk, dirs: &Dirs, decide: impl FnOnce() -> Outcome) {
+    let outcome = match Request::take(disk, dirs) {
+        Ok(true) => decide(),
+        Ok(false) => return,
+        Err(error) => Err(error.to_string()),
+    };
+    match &outcome {
+        Ok(done) => tracing::warn!("applied `resolve {}`: {done}", request.decision),
+        Err(why) => tracing::warn!("did not apply `resolve {}`: {why}", request.decision),
+    }
+    if let Err(error) = request.report(disk, dirs, &outcome) {
+        tracing::warn!("cannot report the outcome to `oxkeeper resolve`: {error}");
+    }
+}

@@ -1,0 +1,178 @@
+//! `oxkeeper resolve` on stopped and running servers and over HTTP, and starts with an empty `dataLogDir`.
+
+use crate::processes::*;
+use crate::restores::{nodes, sh, try_sh};
+use oxkeeper_client::CreateMode;
+use oxkeeper_server::storage::DirLock;
+use std::io::{Read, Write};
+use std::net::TcpStream;
+use std::path::Path;
+
+const SUPER: &str = "digest super:test";
+
+/// Three running members that hold /a and have a `dataLogDir`, and their AdminServer ports.
+fn ensemble(name: &str) -> (Trio, Vec<u16>) {
+    let ports = free_ports(3);
+    let mut trio = Trio::new(name, |id, text, trio| {
+        format!(
+            "{text}dataLogDir={}/txnlog{id}\nadmin.enableServer=true\nadmin.serverAddress=127.0.0.1\nadmin.serverPort={}\n\
+             DigestAuthenticationProvider.superDigest=super:D/InIHSb7yEEbrWz8b9l71RjZJU=\n",
+            trio.dir().display(),
+            ports[id - 1]
+        )
+    });
+    (1..=3).for_each(|id| trio.start_again(id));
+    trio.client(trio.wait_for_leader(3).0).create("/a", b"", CreateMode::Persistent).unwrap();
+    all_serve(&trio);
+    (trio, ports)
+}
+
+fn all_serve(trio: &Trio) {
+    trio.wait_for_leader(3);
+    (1..=3).for_each(|id| assert_eq!(nodes(&trio.client(id)), ["/a"], "server {id}"));
+}
+
+fn start_alone(trio: &mut Trio, id: usize) {
+    trio.start_again(id);
+    eventually("it responds", || trio.ask(id, "ruok") == "imok");
+}
+
+fn refusal(dir: &Path, script: &str) -> String {
+    let output = try_sh(dir, script);
+    assert!(!output.status.success(), "{script}: {output:?}");
+    String::from_utf8(output.stderr).unwrap()
+}
+
+fn between<'a>(text: &'a str, start: &str, end: char) -> &'a str {
+    text.split_once(start).and_then(|(_, rest)| rest.split(end).next()).unwrap_or_else(|| panic!("{start}: {text}"))
+}
+
+/// As the refusal of another zxid names it.
+fn last_zxid(trio: &Trio, id: usize) -> String {
+    between(&refusal(trio.dir(), &format!("oxkeeper resolve --keep 7 zoo{id}.cfg")), "ends at zxid ", ',').into()
+}
+
+fn is_chosen(trio: &Trio, id: usize) -> bool {
+    std::fs::read_to_string(trio.data(id).join("version-2/.history")).unwrap().contains("chosen=true")
+}
+
+fn post(port: u16, query: &str, login: &str) -> u16 {
+    let (mut socket, mut text) = (TcpStream::connect(("127.0.0.1", port)).unwrap(), String::new());
+    write!(socket, "POST /commands/resolve?{query} HTTP/1.0\r\nAuthorization: {login}\r\n\r\n").unwrap();
+    socket.read_to_string(&mut text).unwrap();
+    between(&text, " ", ' ').parse().unwrap()
+}
+
+#[test]
+fn a_stopped_server_is_resolved_at_once() {
+    let (mut trio, _) = ensemble("resolve-stopped");
+    trio.kill(1);
+    sh(trio.dir(), "oxkeeper resolve --discard zoo1.cfg; ls txnlog1/version-2/replaced-*/log.*");
+    trio.start_again(1);
+    all_serve(&trio);
+    trio.stop();
+    sh(trio.dir(), &format!("oxkeeper resolve --keep {} zoo2.cfg", last_zxid(&trio, 2)));
+    assert!(is_chosen(&trio, 2));
+}
+
+#[test]
+fn a_running_server_restarts_unless_a_quorum_needs_it() {
+    let (mut trio, _) = ensemble("resolve-running");
+    let (leader, followers) = trio.wait_for_leader(3);
+    let keep = |trio: &Trio| format!("oxkeeper resolve --keep {} zoo{leader}.cfg", last_zxid(trio, leader));
+    eventually("the server refuses", || refusal(trio.dir(), &keep(&trio)).contains("has already won"));
+    sh(trio.dir(), &format!("oxkeeper resolve --discard zoo{0}.cfg; ls txnlog{0}/*/replaced-*/log.*", followers[0]));
+    all_serve(&trio);
+
+    trio.kill(followers[0]);
+    eventually("the leader notices", || trio.ask(leader, "mntr").contains("zk_synced_followers\t1"));
+    assert!(
+        refusal(trio.dir(), &format!("oxkeeper resolve --discard zoo{leader}.cfg")).contains("no quorum without it")
+    );
+    assert!(!trio.log(leader).contains("restarting"));
+
+    trio.kill(followers[1]);
+    eventually("the quorum is lost", || trio.mode(leader).is_none());
+    sh(trio.dir(), &keep(&trio));
+    assert!(is_chosen(&trio, leader));
+    eventually("it runs again", || trio.ask(leader, "ruok") == "imok");
+    trio.stop();
+}
+
+#[test]
+fn requests_that_are_old_or_no_longer_fit_are_ignored() {
+    let (mut trio, _) = ensemble("resolve-leftover");
+    trio.stop();
+    for (request, logged) in [("discard=true\ntime=1", "has expired"), ("keep=7\ntime=$(date +%s)000", "not 0x7")] {
+        sh(&trio.data(1), &format!("echo \"{request}\nawaited=true\" >version-2/.resolve"));
+        start_alone(&mut trio, 1);
+        eventually(logged, || trio.log(1).contains(logged));
+        trio.kill(1);
+        sh(trio.dir(), "ls txnlog1/version-2/log.*; test ! -e data1/version-2/.resolve");
+    }
+    sh(&trio.data(1), "grep applied=false version-2/.resolved");
+    assert!(!is_chosen(&trio, 1));
+
+    let _older_release = DirLock::take(&trio.data(1)).unwrap();
+    assert!(refusal(trio.dir(), "oxkeeper resolve --discard zoo1.cfg").contains("Stop the server"));
+    assert!(!trio.data(1).join("version-2/.resolve").exists());
+}
+
+#[test]
+fn administrators_resolve_over_http_without_a_quorum() {
+    let (mut trio, ports) = ensemble("resolve-http");
+    assert_eq!(post(ports[0], "keep=0x7", SUPER), 409);
+    assert_eq!(post(ports[0], "keep=0x7&discard=true", SUPER), 400);
+    trio.stop();
+
+    start_alone(&mut trio, 1);
+    assert_eq!(post(ports[0], "keep=0x7", "digest ann:secret"), 409);
+    assert_eq!(post(ports[0], &format!("keep={}", last_zxid(&trio, 1)), "digest ann:secret"), 200);
+    eventually("the decision is applied", || is_chosen(&trio, 1));
+    trio.kill(1);
+
+    sh(trio.dir(), "rm -r txnlog2/version-2");
+    start_alone(&mut trio, 2);
+    assert_eq!(post(ports[1], "discard=true", "digest ann:secret"), 403);
+    assert_eq!(post(ports[1], "discard=true", SUPER), 200);
+    eventually("the decision is applied", || trio.log(2).contains("applied `resolve --discard`: moved"));
+}
+
+#[test]
+fn a_member_with_an_empty_log_volume_waits_for_it_or_for_a_leader() {
+    let (mut trio, _) = ensemble("resolve-volume");
+    trio.stop();
+    sh(trio.dir(), "mv txnlog1 volume; mkdir txnlog1");
+    start_alone(&mut trio, 1);
+    let advice = format!("oxkeeper resolve --keep {} {}", last_zxid(&trio, 1), trio.config(1).display());
+    eventually("it advises", || trio.log(1).contains("Mount that volume") && trio.log(1).contains(&advice));
+    trio.kill(1);
+    sh(trio.dir(), "rm -r txnlog1; mv volume txnlog1");
+    // This quorum needs its vote.
+    (1..=2).for_each(|id| trio.start_again(id));
+    trio.wait_for_leader(2);
+    trio.start_again(3);
+    all_serve(&trio);
+
+    trio.kill(1);
+    sh(trio.dir(), "rm -r txnlog1/version-2");
+    trio.start_again(1);
+    all_serve(&trio);
+}
+
+#[test]
+fn a_standalone_server_with_an_empty_log_volume_advises_a_command_that_works() {
+    let scratch = Scratch::new("resolve standalone");
+    let config = scratch.config(&format!("dataLogDir={}/txnlog", scratch.0.display()));
+    let running = Single::start(&config);
+    running.client().create("/a", b"", CreateMode::Persistent).unwrap();
+    running.stop();
+    sh(&scratch.0, "rm -r txnlog/version-2");
+    let error = String::from_utf8(server(&[config.to_str().unwrap()]).output().unwrap().stderr).unwrap();
+    assert!(error.matches("`oxkeeper").count() == 1 && !error.contains("--discard"), "{error}");
+    let (command, report) = (between(&error, "run `", '`'), try_sh(&scratch.0, "oxkeeper verify zoo.cfg"));
+    assert!(String::from_utf8_lossy(&report.stdout).contains(command), "{report:?}");
+    assert!(refusal(&scratch.0, "oxkeeper resolve --discard zoo.cfg").contains("standalone"));
+    sh(&scratch.0, command);
+    Single::start(&config).stop();
+}
