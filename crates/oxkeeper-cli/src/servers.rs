@@ -79,7 +79,10 @@ async fn ask(transport: &dyn Transport, host: &str, port: u16) -> Result<Answer,
     let said = query("srvr").await.map_err(|error| error.to_string())?;
     let mut answer = srvr(&said).ok_or_else(|| match said.lines().next() {
         None => "closed without a response; the port may require TLS".to_owned(),
-        Some(line) => line.to_owned(),
+        Some(line) => {
+            let advice = said.lines().filter_map(|line| line.strip_prefix("Advice: "));
+            [line].into_iter().chain(advice).collect::<Vec<_>>().join("; ")
+        }
     })?;
     // Many servers let nobody ask this; what it adds is little.
     answer.watches = query("mntr").await.ok().and_then(|text| {

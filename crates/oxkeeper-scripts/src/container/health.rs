@@ -136,12 +136,14 @@ fn state(answer: &str) -> Option<Result<&str, String>> {
     if answer.contains(NOT_ALLOWED) {
         return None;
     }
+    let advice: String =
+        answer.lines().filter_map(|line| line.strip_prefix("Advice: ")).flat_map(|line| ["\n", line]).collect();
     if answer.contains(NOT_SERVING) || answer == "null" {
-        return Some(Err("the server is running but has no quorum".into()));
+        return Some(Err(format!("the server is running but has no quorum{advice}")));
     }
     let mode = answer.lines().find_map(|line| line.strip_prefix("Mode: ").or(line.strip_prefix("zk_server_state\t")));
     match mode.or(Some(answer)).map(str::trim)? {
-        "ro" | "read-only" => Some(Err("the server is read-only because it has no quorum".into())),
+        "ro" | "read-only" => Some(Err(format!("the server is read-only because it has no quorum{advice}"))),
         "rw" => Some(Ok("serving")),
         _ => mode.map(Ok),
     }
@@ -162,5 +164,7 @@ mod tests {
         }
         assert_eq!(state("srvr is not executed because it is not in the whitelist.\n"), None);
         assert_eq!(state("something else"), None);
+        let advised = state("This ZooKeeper instance is not currently serving requests\nAdvice: run this\n");
+        assert_eq!(advised, Some(Err("the server is running but has no quorum\nrun this".into())));
     }
 }

@@ -4,6 +4,7 @@ use super::text::{average, date, mode_name};
 use super::{ServerInfo, mntr};
 use crate::admin::report::{Connection, Reporter};
 use crate::peer::directory::Directory;
+use crate::util::lock::lock;
 use oxkeeper_machine::sync::atomic::{AtomicI64, Ordering::Relaxed};
 use oxkeeper_proto::frame::FourLetterWord as Word;
 use oxkeeper_replica::output::Mode;
@@ -23,7 +24,13 @@ pub fn answer(reporter: &Reporter, info: &ServerInfo, word: Word, mask: Option<i
     if !info.four_letter_words.contains(&word) {
         return format!("{} is not executed because it is not in the whitelist.\n", word.text());
     }
-    answer_unlisted(reporter, info, word, mask)
+    let mut response = answer_unlisted(reporter, info, word, mask);
+    // Only a member that abstains has advice. It follows ZooKeeper's text, which scripts search for.
+    if matches!(word, Word::Srvr | Word::Stat) && (!reporter.is_serving() || reporter.mode() == Mode::ReadOnly) {
+        let advice = lock(&reporter.serving.history.member.advice);
+        response.extend(advice.iter().flat_map(|advice| advice.lines()).map(|line| format!("Advice: {line}\n")));
+    }
+    response
 }
 
 /// Ignores the allowlist, which restricts the client port only.
