@@ -208,7 +208,8 @@ impl World {
         if client.conn.is_none() {
             return;
         }
-        if client.session.on_tick(now) {
+        // The real client closes its socket once the session is closed, without waiting for the server's FIN.
+        if client.session.on_tick(now) || client.session.state() == SessionState::Closed {
             return self.client_disconnects(c, true);
         }
         if client.session.state().is_connected() && !client.retired && self.now >= client.silent_until {
