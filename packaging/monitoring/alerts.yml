@@ -113,6 +113,13 @@ groups:
           summary: "The tree of {{ $labels.instance }} differed from its quorum's in the last hour"
           description: The server repairs itself, but its clients may have read wrong data. The server log has the cause.
 
+      - alert: OxkeeperPossibleDataLoss
+        expr: increase(oxkeeper_possible_losses_total[1h]) > 0 or (oxkeeper_possible_losses_total > 0 unless oxkeeper_possible_losses_total offset 1h)
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} became the leader after a quorum had lost or given up its data"
+          description: The newest acknowledged writes may be missing. The server log has the last zxid that was kept.
+
       - alert: OxkeeperDataReplaced
         expr: increase(oxkeeper_replaced_copies_total[1h]) > 0
         labels: {severity: warning}

@@ -49,6 +49,7 @@ tests:
       - {series: oxkeeper_foreign_messages_total, values: 0+1x5}
       - {series: oxkeeper_divergences_total, values: 0 1x4}
       - {series: oxkeeper_replaced_copies_total, values: 0 1x4}
+      - {series: oxkeeper_possible_losses_total, values: 0 1x4}
       - {series: process_open_fds, values: 570x5}
       - {series: process_max_fds, values: 1024x5}
       - {series: oxkeeper_certificate_expiry_timestamp_seconds, values: -1x5} # already expired
@@ -56,4 +57,4 @@ tests:
       - {series: oxkeeper_disk_full, values: 1x5}
       - {series: oxkeeper_backup_safe_timestamp_seconds, values: -120x5}
     promql_expr_test:
-      - {expr: 'count(ALERTS{alertstate="firing"})', eval_time: 5m, exp_samples: [{labels: '{}', value: 15}]}
+      - {expr: 'count(ALERTS{alertstate="firing"})', eval_time: 5m, exp_samples: [{labels: '{}', value: 16}]}

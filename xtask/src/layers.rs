@@ -38,6 +38,7 @@ const SERVER: Order = Order {
 const REPLICA: Order = Order {
     source: "crates/oxkeeper-replica/src",
     base: &[
+        "admission_io",
         "audit",
         "auth",
         "distribution",

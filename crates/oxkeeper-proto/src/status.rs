@@ -6,9 +6,9 @@
 use crate::jute::{Reader, Writer};
 use crate::quorum::Packet;
 use oxkeeper_types::history::{
-    CHECKPOINTS_MAX, HistoryId, Identity, MemberStatus, Position, TERMS_MAX, Term, TermKind,
+    CHECKPOINTS_MAX, DIRECTORIES_MAX, HistoryId, Identity, MemberStatus, Position, TERMS_MAX, Term, TermKind,
 };
-use oxkeeper_types::{Epoch, Zxid};
+use oxkeeper_types::{Epoch, ServerId, Zxid};
 
 const MARKER: i32 = i32::from_be_bytes(*b"OXH1");
 /// In the place of a notification's state: a frame with only a status, which asks for one in return or does not.
@@ -85,8 +85,9 @@ pub fn of_handshake(packet: &Packet, bytes: &[u8]) -> Option<MemberStatus> {
 fn write(status: &MemberStatus, w: &mut Writer) {
     let MemberStatus { is_empty, is_degraded, is_trusted, can_abstain, has_served, is_serving, .. } = *status;
     let flags = [is_empty, is_degraded, is_trusted, can_abstain, has_served, is_serving, status.remembered.is_some()];
+    let flags = flags.iter().chain([&status.is_doubtful, &status.is_chosen, &true]);
     w.int(MARKER);
-    w.int(flags.iter().rev().fold(0, |bits, flag| bits << 1 | i32::from(*flag)));
+    w.int(flags.rev().fold(0, |bits, flag| bits << 1 | i32::from(*flag)));
     w.long(status.directory as i64);
     w.long(status.remembered.unwrap_or(0) as i64);
     write_identity(status.identity, w);
@@ -105,6 +106,13 @@ fn write(status: &MemberStatus, w: &mut Writer) {
         w.long(term.epoch.0);
         w.long(term.token as i64);
         w.long(term.after.0);
+    }
+    w.long(status.last_logged.0);
+    w.long(status.last_change.0);
+    w.count(status.directories.len().min(DIRECTORIES_MAX));
+    for (voter, directory) in status.directories.iter().take(DIRECTORIES_MAX) {
+        w.long(voter.0);
+        w.long(*directory as i64);
     }
 }
 
@@ -127,6 +135,13 @@ fn read(r: &mut Reader) -> Option<MemberStatus> {
         let kind = TermKind::from_number(r.int().ok()?.into())?;
         Some(Term { kind, epoch: Epoch(r.long().ok()?), token: r.long().ok()? as u64, after: Zxid(r.long().ok()?) })
     })?;
+    (status.is_doubtful, status.is_chosen) = (flag(7), flag(8));
+    // Release 0.1.1 ends here.
+    if flag(9) {
+        (status.last_logged, status.last_change) = (Zxid(r.long().ok()?), Zxid(r.long().ok()?));
+        let directories = read_list(r, DIRECTORIES_MAX, |r| Some((ServerId(r.long().ok()?), r.long().ok()? as u64)))?;
+        status.directories = directories.into_iter().collect();
+    }
     Some(status)
 }
 
@@ -169,7 +184,6 @@ mod tests {
     use super::*;
     use crate::election::{Notification, PeerState};
     use crate::quorum::{self, LEARNER_PROTOCOL, LearnerInfo, PacketRead};
-    use oxkeeper_types::ServerId;
 
     fn largest() -> MemberStatus {
         let position = Position { zxid: Zxid(9), digest: u64::MAX };
@@ -178,6 +192,8 @@ mod tests {
         (status.identity, status.next) = (Some(identity), Some(Identity { confirmed: false, ..identity }));
         (status.remembered, status.has_served, status.committed) = (Some(0), true, Zxid(8));
         status.oldest_node = Some((Zxid(2), 6));
+        (status.last_logged, status.last_change, status.is_chosen) = (Zxid(11), Zxid(7), true);
+        status.directories = (0..DIRECTORIES_MAX as i64).map(|id| (ServerId(id), 3)).collect();
         status.checkpoints = vec![position; CHECKPOINTS_MAX];
         status.terms = vec![Term { epoch: Epoch(3), token: 4, after: Zxid(5), kind: TermKind::Standalone }; TERMS_MAX];
         status

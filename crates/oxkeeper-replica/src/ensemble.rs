@@ -7,9 +7,12 @@
 //! | REVALIDATE | learner | The session is connected here now, if it is alive | REVALIDATE |
 //! | PING | leader | Liveness check | PING with the sessions that were active |
 
+mod admitting;
 mod leader_change;
 mod sessions;
 
+use crate::admission::Admission;
+use crate::admission_io::AdmissionSetup;
 use crate::clients::{MOVED, Upstream};
 use crate::consensus::{Consensus, disarm_imitation, leader_accepts_envelopes};
 use crate::failover::Failover;
@@ -42,6 +45,7 @@ const READ_ONLY_GRACE: Millis = Millis(2000);
 #[derive(Debug)]
 pub(crate) struct Ensemble {
     consensus: Consensus,
+    admission: Option<Box<Admission>>,
     transfer: Transfer,
     failover: Failover,
     lease: Lease,
@@ -66,15 +70,19 @@ impl Ensemble {
         options: ZabOptions,
         features: Features,
         durable: Durable,
+        admission: Option<AdmissionSetup>,
         keep_connections: bool,
         now: Millis,
     ) -> Ensemble {
+        let (transfer, failover) = (Transfer::new(&options), Failover::new(keep_connections, &options));
+        let (lease, zab) = (Lease::new(&options), Zab::with_features(options, features, durable, now));
         Ensemble {
-            transfer: Transfer::new(&options),
-            failover: Failover::new(keep_connections, &options),
-            lease: Lease::new(&options),
+            admission: admission.map(|setup| Box::new(Admission::new(setup, &zab))),
+            transfer,
+            failover,
+            lease,
             handshakes: VecDeque::new(),
-            consensus: Consensus::new(Zab::with_features(options, features, durable, now), now),
+            consensus: Consensus::new(zab, now),
             proposals: VecDeque::new(),
             replacement: None,
             freezes: Vec::new(),
@@ -111,7 +119,8 @@ impl Ensemble {
 
     pub fn next_deadline(&self, service: &Service) -> Millis {
         let (lease, handshake) = (self.lease.next_deadline(&service.clients), self.handshakes.front().map(|h| h.due));
-        [self.read_only_at(service), self.transfer.next_deadline(), self.failover.next_deadline(), lease, handshake]
+        let (transfer, admission) = (self.transfer.next_deadline(), self.admission.as_ref().and_then(|a| a.deadline()));
+        [self.read_only_at(service), transfer, self.failover.next_deadline(), lease, handshake, admission]
             .into_iter()
             .flatten()
             .fold(self.zab().next_deadline(), Millis::min)
@@ -125,6 +134,7 @@ impl Ensemble {
     }
 
     pub fn on_tick(&mut self, cx: &mut Step, service: &mut Service) {
+        self.admission.iter_mut().for_each(|admission| admission.on_tick(cx.now.monotonic));
         self.drive(cx, service, Input::Tick);
         self.lease.review(cx, &self.consensus, &mut service.clients);
         if let Err(reason) = self.failover.check(cx.now.monotonic, &self.consensus, &service.clients) {
@@ -152,11 +162,16 @@ impl Ensemble {
         self.outputs.ordered = ordered;
         if std::mem::take(&mut self.outputs.repair_started) {
             cx.signals.repair_started = true;
+            self.admission.iter_mut().for_each(|admission| admission.on_repair_started());
             self.disconnect(cx, service, DisconnectReason::Snapshot);
         }
+        self.advance_admission(cx, service);
     }
 
     fn dispatch(&mut self, cx: &mut Step, service: &mut Service, output: Output) {
+        if let Some(admission) = &mut self.admission {
+            admission.on_output(cx, self.consensus.zab(), &output);
+        }
         let (out, flight) = (&mut *cx.out, &mut service.flight);
         match output {
             Output::Notify { to, notification } => out.peers.push(PeerOutput::Notify { to, notification }),
@@ -372,7 +387,10 @@ impl Ensemble {
 
     // Packets
 
-    pub fn on_peer(&mut self, cx: &mut Step, service: &mut Service, input: Input) {
+    pub fn on_peer(&mut self, cx: &mut Step, service: &mut Service, mut input: Input) {
+        if !self.is_admitted(cx, service, &mut input) {
+            return;
+        }
         let Input::Packet { link, mut packet } = input else { return self.drive(cx, service, input) };
         disarm_imitation(&self.consensus, link, &mut packet);
         if self.on_extension(cx, service, link, &packet) {

@@ -1,5 +1,6 @@
 //! Every event that a server can receive.
 
+use crate::admission_io::AdmissionEvent;
 use crate::leadership::TransferGoal;
 use bytes::Bytes;
 use oxkeeper_proto::client::ConnectRequest;
@@ -40,6 +41,7 @@ pub enum Event {
     /// End a session for an authorised caller, as if it had expired. It has no effect during a change of leader, so the
     /// caller repeats it until the session is gone.
     KillSession(SessionId),
+    Admission(AdmissionEvent),
 }
 
 impl From<Input> for Event {

@@ -13,6 +13,8 @@
 //!
 //! Read [`input`], [`output`] and [`pipeline`] first.
 
+mod admission;
+pub mod admission_io;
 pub mod audit;
 pub mod auth;
 mod clients;

@@ -1,5 +1,6 @@
 //! The settings that affect the replica's decisions. The I/O layer derives them from the configuration.
 
+use crate::admission_io::AdmissionSetup;
 use crate::auth::SessionPasswords;
 use oxkeeper_types::limits::RECORD_BYTES_MAX;
 use oxkeeper_types::node::OwnerRules;
@@ -15,6 +16,8 @@ pub struct Setup {
     /// `None` for a standalone server.
     pub ensemble: Option<(ZabOptions, Durable)>,
     pub zab_features: Features,
+    /// Without it, an ensemble member takes every peer to hold its own history, as ZooKeeper does.
+    pub admission: Option<AdmissionSetup>,
     /// Transactions that recovery replayed from the log. They count towards the next snapshot.
     pub replayed: u64,
     /// Take a snapshot as soon as possible.

@@ -1,5 +1,6 @@
 //! Every effect that a server can produce.
 
+use crate::admission_io::AdmissionEffects;
 use crate::audit::AuditRecord;
 use crate::leadership::{FailoverEvent, FinishedCommand, TransferEvent, TransferResult};
 use crate::report::{DigestMismatch, QuotaExceeded};
@@ -45,6 +46,7 @@ pub struct Signals {
     /// A new monotonic time from which no request may get a response. The I/O layer must store it before it processes
     /// [`Control::Serve`].
     pub lease_end: Option<Millis>,
+    pub admission: AdmissionEffects,
 }
 
 /// Work for the disk, the sockets and the logs. Released programs build it with struct literals: new fields belong in

@@ -49,7 +49,7 @@ impl Replica {
         let ensemble = setup.ensemble.map(|(zab, durable)| {
             assert_eq!(options.server, zab.me, "the replica and Zab must have the same server ID");
             let zab = reconfigure::reconcile_with_tree(zab, tree);
-            Ensemble::new(zab, setup.zab_features, durable, setup.keep_connections, now.monotonic)
+            Ensemble::new(zab, setup.zab_features, durable, setup.admission, setup.keep_connections, now.monotonic)
         });
         let mut clients = Clients::new(&options, setup.session_passwords, ensemble.is_none(), tree, now);
         if setup.local_sessions {
@@ -95,6 +95,9 @@ impl Replica {
         self.service.apply_batch(tree, watches, now, &mut effects.io);
         let cx = &mut Step::new(tree, now, effects);
         if let Some(ensemble) = &mut self.ensemble {
+            if !cx.out.digest_mismatches.is_empty() {
+                ensemble.on_digest_mismatch(cx, &mut self.service);
+            }
             ensemble.advance_failover(cx, &mut self.service, watches);
         }
         for request in self.service.clients.resume_local_requests(cx, first_delivery) {
@@ -198,6 +201,7 @@ impl Replica {
             }
             (_, None) => {}
             (Event::Start, Some(ensemble)) => ensemble.drive(cx, service, ZabEvent::Start),
+            (Event::Admission(event), Some(ensemble)) => ensemble.on_admission_event(cx, service, event),
             (Event::Oracle { is_granted }, Some(ensemble)) => {
                 ensemble.drive(cx, service, ZabEvent::Oracle { is_granted })
             }

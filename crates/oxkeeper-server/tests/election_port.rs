@@ -325,29 +325,6 @@ fn a_connection_that_awaits_no_response_stays_open() {
     assert_eq!(read_vote(&mut three), vote(2, 8));
 }
 
-#[test]
-fn a_learner_that_missed_an_election_hears_of_the_new_leader_but_gets_no_votes() {
-    let mut t = between();
-    let role = RoleChange::Following { leader: ServerId(1), serving: true };
-    t.member.peers.carry_out(&mut vec![PeerOutput::Role { role, epoch_began: None }], &[]);
-    let mut three = dial(t.port);
-    let leading = Notification { state: PeerState::Leading, ..vote(3, 7) };
-    let bytes = [greeting(3, t.three_port), frame_in_epoch(&leading, 2), frame_in_epoch(&vote(3, 8), 2)];
-    three.write_all(&bytes.concat()).unwrap();
-    assert_eq!(t.member.wait_vote(), (3, Notification { config: None, ..leading }));
-    let (_, probe) = t.member.wait_vote();
-    assert_eq!((probe.state, probe.zxid, probe.config), (PeerState::Looking, Zxid::NONE, None));
-}
-
-/// A notification with the status of a member that has data from `epoch`.
-fn frame_in_epoch(notification: &Notification, epoch: i64) -> Vec<u8> {
-    let mut status = MemberStatus::new(3, Position { zxid: Zxid(0x1_0000_0001), digest: 0 });
-    (status.current_epoch, status.is_empty, status.is_trusted) = (Epoch(epoch), false, true);
-    let mut bytes = Vec::new();
-    status::add_to_frame(&frame(notification), &status, &mut bytes);
-    bytes
-}
-
 fn read_body(socket: &mut TcpStream) -> Vec<u8> {
     let mut length = [0; 4];
     socket.read_exact(&mut length).unwrap();

@@ -58,6 +58,9 @@ struct Arguments {
     /// Give every ensemble two observers that connect to followers.
     #[arg(long)]
     observer_masters: bool,
+    /// Shorten each run and give it an operator, to test mistakes and routines.
+    #[arg(long)]
+    operator: bool,
     /// Override the number of voters.
     #[arg(long)]
     voters: Option<usize>,
@@ -128,6 +131,12 @@ fn options(seed: u64, arguments: &Arguments) -> RunOptions {
     }
     if arguments.observer_masters && options.voters > 1 {
         (options.observers, options.observer_masters, options.others.members) = (2, true, false);
+    }
+    if arguments.operator {
+        (options.always_operates, options.members, options.others) = (true, Members::Same, Others::NONE);
+        (options.voters, options.weighted, options.observer_masters) = (options.voters.max(3), false, false);
+        (options.duration_ms, options.faults) = (1000, 1);
+        options.weights.clear();
     }
     simplify(options.settled(), &arguments.simplify).unwrap_or_else(|text| {
         let known: Vec<&str> = SETTINGS.iter().map(|setting| setting.name).collect();

@@ -149,7 +149,10 @@ impl World {
             }
         }
         self.check.check_live_sessions(&self.live_sessions(), since);
-        if !(self.wait_until_caught_up() && self.run_drills() && self.wait_until_caught_up()) {
+        if !(self.wait_until_caught_up()
+            && (self.options.always_operates || self.run_drills())
+            && self.wait_until_caught_up())
+        {
             return;
         }
         self.check_final_state();

@@ -23,6 +23,8 @@ pub struct RunOptions {
     pub observers: usize,
     /// Observers connect to followers.
     pub observer_masters: bool,
+    /// The run has an operator, if it is eligible, and no drills.
+    pub always_operates: bool,
     pub weighted: bool,
     pub clients: usize,
     /// Simulated milliseconds with faults, before everything is healed.
@@ -125,6 +127,7 @@ impl RunOptions {
             voters,
             observers: if voters > 1 { *r.pick(&[0, 0, 0, 1, 1, 2]) } else { 0 },
             observer_masters: Random::new(seed, "observer masters").chance(50),
+            always_operates: false,
             weighted: voters >= 5 && r.chance(30),
             clients: *r.pick(&[1, 3, 5, 5, 5, 8]),
             duration_ms: r.between(15_000, 45_000),

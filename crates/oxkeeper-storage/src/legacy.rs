@@ -1,5 +1,9 @@
 //! Released names, kept so that existing programs compile. Nothing in the workspace uses them.
 
+#[doc(hidden)]
+#[deprecated(note = "`oxkeeper_replica::admission` decides which history wins")]
+pub mod decision;
+
 use crate::fault_disk::FaultDisk;
 use crate::last_synced::LastSynced;
 use crate::log::LogReader;

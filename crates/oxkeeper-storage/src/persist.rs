@@ -9,6 +9,7 @@ use crate::error::{StorageError, StorageResult};
 use crate::log::truncate::truncate_history;
 use crate::log::{LogWriter, SyncObserver};
 use crate::names::{ACCEPTED_EPOCH, CURRENT_EPOCH, SnapshotFile};
+use crate::recovery::anchor::Anchor;
 use crate::recovery::{degraded, rollback};
 use crate::snapshot::{SnapshotWriter, Trailers};
 use crate::space::Space;
@@ -55,6 +56,10 @@ impl Persister {
     }
     pub fn log(&self) -> &LogWriter {
         &self.log
+    }
+    /// The newest log, if one was started since the last call.
+    pub fn take_anchor(&mut self) -> Option<Anchor> {
+        self.log.anchor.take()
     }
     pub fn is_dead(&self) -> bool {
         self.poisoned.is_some()

@@ -71,6 +71,8 @@ pub enum DigestCheck {
 pub(crate) struct DigestState {
     pub(crate) enabled: bool,
     pub(crate) value: u64,
+    /// The last transaction that may have changed the value, and the value after it.
+    pub(crate) changed: (Zxid, u64),
     log: VecDeque<(Zxid, u64)>,
     mismatches: u64,
     /// From the trailer of a loaded snapshot: its nodes are a mixture of states until this zxid is replayed.
@@ -79,7 +81,7 @@ pub(crate) struct DigestState {
 
 impl DigestState {
     pub(crate) fn new(enabled: bool) -> DigestState {
-        DigestState { enabled, value: 0, log: VecDeque::new(), mismatches: 0, awaited: None }
+        DigestState { enabled, value: 0, changed: (Zxid::ZERO, 0), log: VecDeque::new(), mismatches: 0, awaited: None }
     }
 
     pub(crate) fn add(&mut self, digest: u64) {
@@ -105,6 +107,9 @@ impl DigestState {
 
     /// Follows one applied transaction (reference `DataTree.processTxn` end, `compareDigest`).
     pub(crate) fn after_txn(&mut self, zxid: Zxid, expected: Option<(i32, u64)>) -> DigestCheck {
+        if !self.enabled || self.value != self.changed.1 {
+            self.changed = (zxid, self.value);
+        }
         if !self.enabled {
             return DigestCheck::Unchecked;
         }

@@ -20,6 +20,7 @@ mod apply;
 mod change;
 mod container;
 mod content;
+pub mod content_proof;
 mod cursor;
 mod digest;
 mod ephemeral;

@@ -145,6 +145,10 @@ impl Tree {
     pub fn digest(&self) -> u64 {
         self.digest.value
     }
+    /// No later transaction has changed a node that the digest covers. Opening a session, for example, changes none.
+    pub fn last_change(&self) -> Zxid {
+        self.digest.changed.0
+    }
     /// The digests at every 128th zxid, the last 1024 of them, oldest first.
     pub fn digest_log(&self) -> impl Iterator<Item = (Zxid, u64)> + '_ {
         self.digest.log()

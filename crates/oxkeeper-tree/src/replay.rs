@@ -36,6 +36,7 @@ impl Tree {
     /// Says which zxid the state is at: after loading a snapshot, whose name or trailer knows it.
     pub fn set_last_processed(&mut self, zxid: Zxid) {
         self.last_processed = zxid;
+        self.digest.changed = (zxid, self.digest.value);
     }
 
     /// Takes the digest from the trailer of a loaded snapshot. Checks are suspended until the transaction `zxid` is replayed,

@@ -1,10 +1,14 @@
 //! What tells one history from another. Zxids cannot: every ensemble counts from the same number.
 
-use crate::{Epoch, Zxid};
+pub mod audit;
+pub mod tail;
+
+use crate::{Epoch, ServerId, Zxid};
+use std::collections::BTreeMap;
 use std::fmt;
 use std::str::FromStr;
 
-/// The identity of a history. A restore or a membership override starts a *descendant*: same cluster, next generation.
+/// The identity of a history. A restore starts a *descendant*: same cluster, next generation.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct HistoryId {
     pub cluster: u64,
@@ -36,7 +40,7 @@ impl HistoryId {
 }
 
 /// The output function of SplitMix64. Identities are stored, so it must never change.
-fn mix(state: u64, value: u64) -> u64 {
+pub fn mix(state: u64, value: u64) -> u64 {
     let mut z = (state ^ value).wrapping_add(0x9e37_79b9_7f4a_7c15);
     z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
     z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
@@ -119,9 +123,10 @@ impl TermKind {
     }
 }
 
-/// Terms that a member remembers. With [`CHECKPOINTS_MAX`], this keeps a [`MemberStatus`] below 1 KiB.
+/// Terms that a member remembers. With the following limits, this keeps a [`MemberStatus`] below 2 KiB.
 pub const TERMS_MAX: usize = 24;
 pub const CHECKPOINTS_MAX: usize = 4;
+pub const DIRECTORIES_MAX: usize = 48;
 
 /// What a member reports about its data with each election notification and each handshake.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -129,14 +134,21 @@ pub const CHECKPOINTS_MAX: usize = 4;
 pub struct MemberStatus {
     /// Drawn when the data directory is first used.
     pub directory: u64,
-    /// The directory that the sender remembers for the recipient; 0 if it knew it as ZooKeeper or an older release.
+    /// The directory that the sender remembers for each voter; 0 if it knew it as ZooKeeper or release 0.1.0.
+    pub directories: BTreeMap<ServerId, u64>,
+    /// The same for the recipient alone, which is all that release 0.1.1 sends and reads.
     pub remembered: Option<u64>,
     pub identity: Option<Identity>,
-    /// In LEADERINFO: the descendant that this leader starts.
+    /// In the LEADERINFO of release 0.1.1: the descendant that this leader starts.
     pub next: Option<Identity>,
     pub current_epoch: Epoch,
     /// The zxid is [`Zxid::NONE`] if the files could not be recovered.
     pub position: Position,
+    /// The end of its log, which may be ahead of `position`. On a degraded member, the end of files that are consistent
+    /// but older than what it had synced, or else [`Zxid::NONE`].
+    pub last_logged: Zxid,
+    /// No later transaction has changed a node.
+    pub last_change: Zxid,
     /// The last transaction that the member knows to be committed.
     pub committed: Zxid,
     /// The zxid and time at which its oldest top-level node was created. A copy of its files has the same.
@@ -145,12 +157,16 @@ pub struct MemberStatus {
     pub checkpoints: Vec<Position>,
     /// Oldest first.
     pub terms: Vec<Term>,
-    /// It holds no transaction and no node.
+    /// Its tree has never had a user's node.
     pub is_empty: bool,
     /// It does not vote until a leader has replaced its data.
     pub is_degraded: bool,
     /// Its directory has served with a leader, or the operator has accepted it as it is.
     pub is_trusted: bool,
+    /// A peer has shown that this directory has replaced another, and it has not served since.
+    pub is_doubtful: bool,
+    /// The operator has decided that its history wins.
+    pub is_chosen: bool,
     /// The other voters are a quorum without it.
     pub can_abstain: bool,
     /// This process has been in sync with a leader.
@@ -163,11 +179,14 @@ impl MemberStatus {
     pub fn new(directory: u64, position: Position) -> MemberStatus {
         MemberStatus {
             directory,
+            directories: BTreeMap::new(),
             remembered: None,
             identity: None,
             next: None,
             current_epoch: Epoch(0),
             position,
+            last_logged: position.zxid,
+            last_change: position.zxid,
             committed: Zxid::ZERO,
             oldest_node: None,
             checkpoints: Vec::new(),
@@ -175,10 +194,17 @@ impl MemberStatus {
             is_empty: true,
             is_degraded: false,
             is_trusted: false,
+            is_doubtful: false,
+            is_chosen: false,
             can_abstain: true,
             has_served: false,
             is_serving: false,
         }
+    }
+
+    /// This status as it is sent to `peer`.
+    pub fn for_peer(&self, peer: ServerId) -> MemberStatus {
+        MemberStatus { remembered: self.directories.get(&peer).copied(), ..self.clone() }
     }
 
     pub fn confirmed(&self) -> Option<Identity> {

@@ -15,7 +15,7 @@ use crate::disk::{Disk, RoleGeneration};
 use crate::election::Election;
 use crate::epochs::Epochs;
 use crate::history::History;
-use crate::input::LinkId;
+use crate::input::{LinkId, Participation};
 use crate::misbehaved::Misbehaved;
 use crate::options::{Durable, ZabOptions};
 use crate::output::{LinkEnd, Output};
@@ -43,6 +43,9 @@ pub(crate) struct Core {
     pub oracle_responded: Option<Millis>,
     /// The history cannot be truncated as a leader requested, or is wrong. Only a snapshot can synchronise it.
     pub needs_snapshot: bool,
+    /// The same for the current leader only, and whether the history is disowned. See [`crate::Event::ExpectSnapshot`].
+    pub expected_snapshot: Option<bool>,
+    pub participation: Participation,
     /// The highest zxid known to be committed since the process started. Invariant: `committed <= history.last_logged()`.
     /// It decreases only from ⟨e, 0⟩, which names a ZooKeeper leader's snapshot and is not a transaction, and when a repair
     /// discards the history.
@@ -75,6 +78,8 @@ impl Core {
             snapshot_limits: SnapshotLimits::default(),
             oracle_responded: None,
             needs_snapshot: false,
+            expected_snapshot: None,
+            participation: Participation::default(),
             committed: Zxid::ZERO,
             committed_txn: Zxid::ZERO,
             promised_elsewhere: Epoch(0),
@@ -138,13 +143,25 @@ impl Core {
     /// The last zxid to report in ACKEPOCH. [`Zxid::NONE`], which makes any leader send SNAP, if the history needs a
     /// snapshot or has lost data.
     pub fn usable_last(&self) -> Zxid {
-        if self.needs_snapshot || self.health.is_degraded() { Zxid::NONE } else { self.history.last_logged() }
+        let is_usable = !self.needs_snapshot && self.expected_snapshot.is_none() && !self.health.is_degraded();
+        if is_usable { self.history.last_logged() } else { Zxid::NONE }
+    }
+
+    /// The current epoch to report in ACKEPOCH. `None` keeps the leader from counting this server.
+    pub fn claimed_epoch(&self) -> Option<Epoch> {
+        match self.expected_snapshot {
+            Some(true) => Some(Epoch(0)),
+            _ => Some(self.epochs.current()).filter(|_| !self.health.is_degraded()),
+        }
     }
 
     /// The real last zxid of an intact history that needs a snapshot. It may hold acknowledged writes, so a leader must
     /// compare it with its own before it counts this server.
     pub fn unusable_last(&self) -> Option<Zxid> {
-        (self.needs_snapshot && !self.health.is_degraded()).then(|| self.history.last_logged())
+        match self.expected_snapshot {
+            Some(true) => Some(Zxid::ZERO),
+            _ => (self.usable_last() == Zxid::NONE && !self.health.is_degraded()).then(|| self.history.last_logged()),
+        }
     }
 
     pub fn append(&mut self, zxid: Zxid, txn: TxnBytes, out: &mut Vec<Output>) {
@@ -186,7 +203,7 @@ impl Core {
             self.committed_txn
         );
         self.committed = self.committed.min(zxid);
-        self.needs_snapshot = false;
+        (self.needs_snapshot, self.expected_snapshot) = (false, None);
         self.history.reset(zxid);
         self.disk.replace(self.generation, zxid);
         out.push(Output::Persist(Persist::InstallSnapshot { zxid }));

@@ -33,6 +33,22 @@ pub enum Event {
     /// A learner that is synchronising still followed this leader at least `after` LEADERINFO was sent. See
     /// [`crate::Zab::led_at`].
     StillFollows { link: LinkId, after: Millis },
+    /// How this server takes part in elections from now on. One in progress starts again, so that it forgets its votes.
+    Participate(Participation),
+    /// Precedes LEADERINFO: this leader must send a snapshot. With `disown`, the learner reports an empty history, so that
+    /// it counts towards the leader's quorum whatever it holds.
+    ExpectSnapshot { disown: bool },
+}
+
+/// A voter's part in an election.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub enum Participation {
+    #[default]
+    Candidate,
+    /// It votes for others, even if it is degraded, but cannot be elected.
+    Supporter,
+    /// It only searches for an existing leader.
+    Abstainer,
 }
 
 impl From<Input> for Event {

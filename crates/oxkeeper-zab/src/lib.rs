@@ -55,7 +55,7 @@ mod sync_plan;
 mod testing;
 mod zab;
 
-pub use input::{Event, Input, LinkId};
+pub use input::{Event, Input, LinkId, Participation};
 pub use leader::LEASES;
 pub use options::{Durable, Features, ZabOptions};
 pub use output::{LinkEnd, Members, Notice, Output, Outputs, RoleChange};

@@ -24,7 +24,7 @@ use crate::disk::RoleGeneration;
 use crate::election::Elected;
 use crate::failed_leaders::FailedLeaders;
 use crate::follower::Follower;
-use crate::input::{Event, Input, LinkId};
+use crate::input::{Event, Input, LinkId, Participation};
 use crate::invariant;
 use crate::leader::Leader;
 use crate::looking::{Early, Looking, introduced_as};
@@ -118,6 +118,8 @@ impl Zab {
                     leader.on_still_follows(&self.core, now, link, after);
                 }
             }
+            Event::Participate(participation) => self.participate(now, participation, ordered),
+            Event::ExpectSnapshot { disown } => self.expect_snapshot(disown),
             Event::Retire => self.on_retire(now, ordered),
             Event::RequestSnapshot { abstain } => out.repair_started |= self.start_repair(now, abstain, ordered),
         }
@@ -257,6 +259,10 @@ impl Zab {
     pub fn is_degraded(&self) -> bool {
         self.core.health.is_degraded()
     }
+    /// The quorum rule in force.
+    pub fn quorums(&self) -> &crate::quorum::Quorums {
+        self.core.quorums()
+    }
     pub fn last_logged(&self) -> Zxid {
         self.core.history.last_logged()
     }
@@ -373,6 +379,7 @@ impl Zab {
         self.forget_oracle();
         self.core.generation = RoleGeneration(self.core.generation.0 + 1);
         self.core.election.leave();
+        self.core.expected_snapshot = None;
         let failed = &mut self.failed_leaders;
         match &self.role {
             Role::Leading(leader) if leader.is_established() => failed.on_success(),
@@ -416,11 +423,13 @@ impl Zab {
             looking.exclusion_ends = (!excluded.is_empty()).then_some(ends);
             let abstains = excluded.contains(&self.core.me());
             self.core.election.exclude(excluded);
-            if self.core.health.is_degraded() || abstains {
-                self.core.election.look_without_vote(now, out);
-            } else {
-                let (last, epoch) = (self.core.history.last_logged(), self.core.epochs.current());
-                self.core.election.look(now, last, epoch, out);
+            match self.core.participation {
+                Participation::Candidate if !self.core.health.is_degraded() && !abstains => {
+                    let (last, epoch) = (self.core.history.last_logged(), self.core.epochs.current());
+                    self.core.election.look(now, last, epoch, out);
+                }
+                Participation::Supporter => self.core.election.look_as_supporter(now, out),
+                _ => self.core.election.look_without_vote(now, out),
             }
             // An ensemble of one has decided already.
             let elected = self.core.election.on_tick(now, out);

@@ -34,6 +34,7 @@ mod quorum_sasl;
 mod recipes;
 mod resolve;
 mod restores;
+mod routines;
 mod scripted;
 mod scripted_leaders;
 mod scripts;

@@ -9,8 +9,8 @@ use std::net::{TcpListener, TcpStream};
 use std::path::{Path, PathBuf};
 
 /// Three servers with a Prometheus port each.
-struct Ensemble {
-    trio: Trio,
+pub struct Ensemble {
+    pub trio: Trio,
     metrics_ports: Vec<u16>,
 }
 
@@ -22,7 +22,7 @@ impl std::ops::Deref for Ensemble {
 }
 
 impl Ensemble {
-    fn new(name: &str, lines: &str) -> Ensemble {
+    pub fn new(name: &str, lines: &str) -> Ensemble {
         let metrics_ports = free_ports(3);
         let trio = Trio::new(name, |id, text, trio| {
             format!(
@@ -36,7 +36,7 @@ impl Ensemble {
     }
 
     /// Running, with one node and an identity on all three.
-    fn with_node(name: &str, lines: &str, path: &str) -> Ensemble {
+    pub fn with_node(name: &str, lines: &str, path: &str) -> Ensemble {
         let mut ensemble = Ensemble::new(name, lines);
         ensemble.start(&[1, 2, 3]);
         ensemble.create(3, path);
@@ -45,42 +45,49 @@ impl Ensemble {
         ensemble
     }
 
-    fn start(&mut self, ids: &[usize]) {
+    pub fn start(&mut self, ids: &[usize]) {
         ids.iter().for_each(|id| self.trio.start_again(*id));
     }
 
-    fn kill(&mut self, ids: &[usize]) {
+    pub fn kill(&mut self, ids: &[usize]) {
         ids.iter().for_each(|id| self.trio.kill(*id));
     }
 
     /// Waits until so many servers serve, and creates a node.
-    fn create(&self, serving: usize, path: &str) {
+    pub fn create(&self, serving: usize, path: &str) {
         let (leader, _) = self.wait_for_leader(serving);
         self.client(leader).create(path, b"", CreateMode::Persistent).unwrap();
     }
 
-    fn all_serve(&self, expected: &[&str]) {
+    pub fn all_serve(&self, expected: &[&str]) {
         self.wait_for_leader(3);
         (1..=3).for_each(|id| assert_eq!(nodes(&self.client(id)), expected, "server {id}"));
     }
 
-    fn metric(&self, id: usize, name: &str) -> Option<f64> {
+    pub fn metric(&self, id: usize, name: &str) -> Option<f64> {
         let (mut socket, mut text) =
             (TcpStream::connect(("127.0.0.1", self.metrics_ports[id - 1])).ok()?, String::new());
         socket.write_all(b"GET /metrics HTTP/1.0\r\n\r\n").and_then(|()| socket.read_to_string(&mut text)).ok()?;
         text.lines().find(|line| line.starts_with(name))?.rsplit_once(' ')?.1.parse().ok()
     }
 
-    fn wait_for_metric(&self, id: usize, name: &str) {
+    pub fn wait_for_metric(&self, id: usize, name: &str) {
         eventually(&format!("{name} of server {id} moves"), || self.metric(id, name) > Some(0.0));
     }
 
-    fn wait_for_log(&self, id: usize, text: &str) {
+    pub fn wait_for_log(&self, id: usize, text: &str) {
         eventually(&format!("server {id} logs {text:?}"), || self.log(id).contains(text));
     }
 
+    /// Runs the command with this option that server `id` has last advised.
+    pub fn follow_advice(&self, id: usize, option: &str) {
+        let start = format!("oxkeeper resolve {option}");
+        self.wait_for_log(id, &start);
+        sh(self.dir(), self.log(id).rsplit('`').find(|text| text.starts_with(&start)).unwrap());
+    }
+
     /// Runs a stopped member without its server lines, and creates a node there.
-    fn run_standalone(&self, id: usize, path: &str) {
+    pub fn run_standalone(&self, id: usize, path: &str) {
         let config = self.dir().join("standalone.cfg");
         std::fs::write(&config, format!("clientPort=0\npreAllocSize=64\ndataDir={}\n", self.data(id).display()))
             .unwrap();
@@ -102,7 +109,7 @@ fn files(dir: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
 }
 
 /// The `replaced-*` directories that have this path in a file.
-fn copies_with(dir: &Path, node: &str) -> Vec<PathBuf> {
+pub fn copies_with(dir: &Path, node: &str) -> Vec<PathBuf> {
     let has_node = |bytes: &[u8]| bytes.windows(node.len()).any(|window| window == node.as_bytes());
     let found =
         files(dir).into_iter().filter(|(path, bytes)| path.to_string_lossy().contains("/replaced-") && has_node(bytes));
@@ -110,7 +117,7 @@ fn copies_with(dir: &Path, node: &str) -> Vec<PathBuf> {
 }
 
 /// A stopped ensemble that holds /staging, in a later epoch than a new one.
-fn staging(name: &str) -> Ensemble {
+pub fn staging(name: &str) -> Ensemble {
     let mut staging = Ensemble::with_node(name, "", "/staging");
     for round in 0..3 {
         staging.trio.stop();
@@ -137,7 +144,7 @@ fn a_foreign_volume_stays_out_until_the_operator_decides() {
         let data = production.data(1);
         sh(&data, &format!("from={}/version-2; {copy}", staging.data(1).display()));
         production.start(&[1]);
-        production.wait_for_log(1, "oxkeeper rejoin");
+        production.wait_for_log(1, "oxkeeper resolve --discard");
         production.wait_for_metric(1, "oxkeeper_foreign_messages_total");
         assert_eq!(production.mode(1), None);
         assert_eq!(nodes(&production.client(2)), ["/production", "/production/later"]);
@@ -166,24 +173,19 @@ fn empty_servers_never_overwrite_the_last_copy() {
     ensemble.start(&[1, 2]);
     ensemble.create(2, "/impostor");
     ensemble.start(&[3]);
-    ensemble.wait_for_log(3, "oxkeeper rejoin");
+    ensemble.wait_for_log(3, "oxkeeper resolve --discard");
     assert_eq!(ensemble.mode(3), None);
+    assert!(ensemble.ask(3, "srvr").contains("Advice: server 1 has history"));
 
     ensemble.kill(&[1, 2]);
-    sh(ensemble.dir(), "oxkeeper rejoin zoo1.cfg; oxkeeper rejoin zoo2.cfg");
-    ensemble.start(&[1]);
-    ensemble.wait_for_log(1, "--accept-data-loss-after 0");
-    eventually("the verdict is stored", || ensemble.data(1).join("version-2/wounded").exists());
-    ensemble.kill(&[1]);
-    // Server 2 has not started since `rejoin`.
-    sh(ensemble.dir(), "oxkeeper verify --accept-data-loss-after 0 zoo2.cfg");
-    ensemble.start(&[2]);
-    ensemble.wait_for_leader(2);
-    ensemble.kill(&[2]);
-    sh(ensemble.dir(), "oxkeeper verify --accept-data-loss-after 0 zoo1.cfg");
+    ensemble.follow_advice(3, "--keep");
+    eventually("it has restarted", || ensemble.log(3).matches("PeerState set to LOOKING").count() > 1);
     ensemble.start(&[1]);
     ensemble.wait_for_leader(2);
+    ensemble.wait_for_metric(3, "oxkeeper_possible_losses_total");
     ensemble.start(&[2]);
+    // Its writes were acknowledged too.
+    ensemble.follow_advice(2, "--discard");
     ensemble.all_serve(&["/only"]);
     assert!(!copies_with(&ensemble.data(1), "/impostor").is_empty());
 }
@@ -218,7 +220,7 @@ fn a_copy_on_a_new_disk_votes_only_if_no_voter_can_have_more() {
     ensemble.kill(&[1, 2]);
     sh(ensemble.dir(), &copy_to(2));
     ensemble.start(&[2, 3]);
-    ensemble.wait_for_log(3, "ignoring the votes of server 2");
+    ensemble.wait_for_log(3, "the data of server 2 was lost or replaced, and server 1 may hold more");
     assert_eq!((ensemble.mode(2), ensemble.mode(3)), (None, None));
     ensemble.start(&[1]);
     ensemble.all_serve(&["/early", "/late"]);
@@ -244,7 +246,7 @@ fn a_member_that_returns_as_zookeeper_in_a_later_epoch_wins_no_election() {
     ensemble.kill(&[1, 2, 3]);
     let _zookeeper = crate::scripted::Candidate::of(&ensemble);
     ensemble.start(&[1]);
-    ensemble.wait_for_log(1, "server 3 runs ZooKeeper or an older release in epoch");
+    ensemble.wait_for_log(1, "the data of server 3 was lost or replaced");
     ensemble.start(&[2]);
     eventually("the other two serve", || ensemble.mode(1).is_some() && ensemble.mode(2).is_some());
     assert_eq!(nodes(&ensemble.client(1)), ["/a"]);
@@ -359,7 +361,7 @@ fn servers_with_an_outdated_membership_start_a_history_of_their_own() {
     }
     sh(ensemble.dir(), "mv correct.cfg zoo1.cfg");
     ensemble.start(&[1, 2, 3]);
-    ensemble.wait_for_log(1, "oxkeeper rejoin");
+    ensemble.wait_for_log(1, "oxkeeper resolve --discard");
     ensemble.wait_for_leader(2);
     assert_eq!(nodes(&ensemble.client(2)), ["/early", "/late"]);
 }
@@ -369,9 +371,9 @@ fn a_start_without_one_of_its_volumes_changes_nothing() {
     let mut ensemble = Ensemble::with_node("unmounted", "dataLogDir={log}\n", "/a");
     ensemble.trio.stop();
     let other = Ensemble::with_node("other-logs", "dataLogDir={log}\n", "/b");
-    sh(ensemble.dir(), "mv txnlog1 volume; mkdir txnlog1; mv data2/version-2 snapshots; mv txnlog3 own");
+    sh(ensemble.dir(), "mv data2/version-2 snapshots; mv txnlog3 own");
     sh(ensemble.dir(), &format!("cp -r {}/txnlog3 .", other.dir().display()));
-    for (id, cause) in [(1, "correct dataLogDir"), (2, "correct dataDir"), (3, "different ensembles")] {
+    for (id, cause) in [(2, "correct dataDir"), (3, "different ensembles")] {
         let data_files = |ensemble: &Ensemble| {
             files(ensemble.dir())
                 .into_iter()
@@ -383,7 +385,7 @@ fn a_start_without_one_of_its_volumes_changes_nothing() {
         assert_eq!(ensemble.trio.wait(id).code(), Some(1));
         assert!(ensemble.log(id).contains(cause) && data_files(&ensemble) == before, "server {id}");
     }
-    sh(ensemble.dir(), "rm -r txnlog1 txnlog3; mv volume txnlog1; mv snapshots data2/version-2; mv own txnlog3");
+    sh(ensemble.dir(), "rm -r txnlog3; mv snapshots data2/version-2; mv own txnlog3");
     ensemble.start(&[1, 2, 3]);
     ensemble.all_serve(&["/a"]);
 }

@@ -9,7 +9,7 @@ pub const MUTANTS: &[Mutant] = &[
         like: "",
         edits: &[(
             "server/src/persistence/replacement.rs",
-            "member.kept_after(&state.tree, snapshot, new_last)",
+            "retention.kept_after(&state.tree, snapshot, new_last)",
             "None",
         )],
     },
@@ -17,29 +17,25 @@ pub const MUTANTS: &[Mutant] = &[
         name: "restart-proves-uncommitted",
         what: "a leader that was elected after restarts counts as proof that a learner's surplus was never committed",
         like: "",
-        edits: &[("storage/src/recovery/decision.rs", "next.kind == TermKind::Failover", "true")],
+        edits: &[("types/src/history/tail.rs", "next.kind == TermKind::Failover", "true")],
     },
     Mutant {
         name: "identity-ignored",
-        what: "every peer is taken to hold the same history",
+        what: "peers without a common term are taken to hold the same history",
         like: "",
-        edits: &[("server/src/peer/history_gate.rs", "verdict(&own, status, has_latest)", "Verdict::Admit")],
+        edits: &[("replica/src/admission/lineage.rs", "without_common_term(a, b)", "Relation::Shared")],
     },
     Mutant {
         name: "digests-not-compared",
         what: "a member serves although its quorum has another digest",
         like: "",
-        edits: &[(
-            "server/src/peer/digest_audit.rs",
-            "decision::audit(&digests, |ids| state.is_quorum(ids))",
-            "Audit::Passed",
-        )],
+        edits: &[("replica/src/admission/audit.rs", "audit(&digests, panel.is_quorum)", "Audit::Passed")],
     },
     Mutant {
         name: "emptied-member-votes",
         what: "a member votes although its peers knew it with another data directory",
         like: "261",
-        edits: &[("storage/src/recovery/decision.rs", "member.can_abstain.then_some(Distrust::Emptied)", "None")],
+        edits: &[("replica/src/admission/verdict.rs", "witnesses().any(is_replaced)", "false")],
     },
     Mutant {
         name: "starts-without-its-logs",

@@ -322,7 +322,7 @@ impl Connection {
                     self.link.figures.session.store(session.0, Relaxed);
                     self.link.figures.timeout_ms.store(timeout.0 as i32, Relaxed);
                     lock(&port.serving.watches).open(self.link.conn, session, self.protocol.ids().clone());
-                    port.serving.identify(&self.link, session, self.protocol.ids());
+                    port.serving.identify(&port.core.incidents, &self.link, session, self.protocol.ids());
                 }
                 Notice::Done => return Err(End::Quiet),
                 Notice::Close(reason) => {
@@ -339,7 +339,7 @@ impl Connection {
     /// Passes the client's new identities on to everything that keeps a copy.
     pub(super) fn on_authenticated(&self, port: &ClientPort) {
         lock(&port.serving.watches).set_auth(self.link.conn, self.protocol.ids().clone());
-        port.serving.identify(&self.link, self.protocol.session(), self.protocol.ids());
+        port.serving.identify(&port.core.incidents, &self.link, self.protocol.session(), self.protocol.ids());
     }
 
     /// Processes input that was buffered earlier.

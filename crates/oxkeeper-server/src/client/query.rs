@@ -25,7 +25,7 @@ impl Connection {
     #[cold]
     pub(super) fn take_query(&mut self, port: &ClientPort, request: &Request, out: &mut Vec<u8>) -> Option<bool> {
         let IncidentQuery(query) = IncidentQuery::parse(request.body)?;
-        let incidents = &port.serving.history.incidents;
+        let incidents = &port.core.incidents;
         let service = incidents.service()?;
         if !self.may_respond_locally() {
             return Some(false);

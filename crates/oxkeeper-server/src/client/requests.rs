@@ -146,7 +146,7 @@ impl Connection {
         metrics.requests.token_deficit.add(deficit.max(0) as u64);
         bump(&metrics.requests.resume_requests, u64::from(request.session != SessionId::NONE));
         self.known_to_core = true;
-        port.serving.identify(&self.link, SessionId::NONE, self.protocol.ids());
+        port.serving.identify(&port.core.incidents, &self.link, SessionId::NONE, self.protocol.ids());
         let op = OpCode::CreateSession.number();
         self.submitted(port, InCore { xid: Xid(0), op, since: now, large_bytes: 0 }, 0);
         scratch.submitted.push(CoreEvent::Opened(self.link.clone(), request));

@@ -14,7 +14,6 @@ use crate::persistence::snapshot_thread::SnapshotJobs;
 use crate::shared::connection::handle::Notice;
 use crate::shared::core_queue::{Core, CoreEvent, CoreQueue, QueuedEvent};
 use crate::shared::history::ReceivedSnapshot;
-use crate::shared::member_history::Repair;
 use crate::shared::server_state::ServerState;
 use crate::util::clock::millis_between;
 use crate::util::lock::lock;
@@ -207,11 +206,7 @@ impl<R: CoreReplica + 'static> EventLoop<R> {
         {
             replica.handle(state, now, Event::Oracle { is_granted: oracle.is_granted() }, effects);
         }
-        share.serving.history.member.run_repair(|repair| {
-            replica.handle(state, now, Event::RequestSnapshot { abstain: repair == Repair::Degrade }, effects);
-            take(&mut effects.signals.repair_started)
-        });
-        replica.handle(state, now, Event::DiskRoom(share.serving.history.space.room()), effects);
+        replica.handle(state, now, Event::DiskRoom(share.queue.space.room()), effects);
     }
 
     #[inline]
@@ -247,12 +242,12 @@ impl<R: CoreReplica + 'static> EventLoop<R> {
         } else {
             tracing::info!("{text}")
         }
-        self.share.serving.history.incidents.journal.note(Kind::DiskFull, text);
+        self.share.queue.incidents.journal.note(Kind::DiskFull, text);
     }
 
     /// Runs at the end of a round, without a lock.
     fn report_incidents(&mut self) {
-        let incidents = &self.share.serving.history.incidents;
+        let incidents = &self.share.queue.incidents;
         if self.effects.signals.sessions_expired > 0 {
             incidents.journal.expired.fetch_add(take(&mut self.effects.signals.sessions_expired), Relaxed);
         }
@@ -306,9 +301,6 @@ impl<R: CoreReplica + 'static> EventLoop<R> {
         let now = locked.now;
         self.replica.apply(&mut state, &mut watches, now, &mut self.effects);
         drop(watches);
-        if let Some(peers) = self.peers.as_ref().filter(|_| !self.effects.io.digest_mismatches.is_empty()) {
-            peers.on_digest_mismatch();
-        }
         let applied = state.tree.last_processed();
         self.deliver();
         drop(state);
@@ -337,6 +329,9 @@ impl<R: CoreReplica + 'static> EventLoop<R> {
         }
         if self.share.queue.supervisor.is_halted() {
             return self.effects.io.clear();
+        }
+        if let Some(peers) = self.peers.as_mut().filter(|_| !self.effects.signals.admission.is_empty()) {
+            peers.carry_out_admission(&mut self.effects.signals.admission, &self.share.disk);
         }
         self.count_proposals();
         self.share.disk.put(&mut self.effects.io.persist, &mut self.received);

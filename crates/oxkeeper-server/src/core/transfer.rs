@@ -65,7 +65,7 @@ impl Transfers {
             {
                 let text = format!("a leader transfer to server {target} paused writes");
                 let pause = journal::Event::lasting(Kind::Transfer, paused_ms, text);
-                share.serving.history.incidents.journal.record(journal::Event { leader: Some(target), ..pause });
+                share.queue.incidents.journal.record(journal::Event { leader: Some(target), ..pause });
             }
             match event {
                 TransferEvent::Paused { target } => {

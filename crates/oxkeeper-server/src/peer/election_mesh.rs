@@ -11,13 +11,11 @@ mod liveness;
 mod statuses;
 
 use super::address::{Place, Resolved, list};
-use super::digest_audit::Auditor;
 use super::election_auth::{Exchanges, Purpose};
 use super::election_link::{ElectionLink, Heard, Stage};
 use super::lost_txns;
 use super::shared::PeerShared;
 use crate::shared::core_queue::{QueuedEvent, to_core};
-use crate::util::lock::lock;
 use liveness::put_notification;
 use oxkeeper_machine::net::{Registry, TcpStream};
 use oxkeeper_machine::sync::Arc;
@@ -78,7 +76,6 @@ pub struct Mesh {
     /// Links with input left over from their last turn.
     again: Vec<usize>,
     exchanges: Exchanges,
-    pub(super) auditor: Auditor,
 }
 
 impl Mesh {
@@ -92,7 +89,6 @@ impl Mesh {
             out: Vec::new(),
             again: Vec::new(),
             exchanges: Exchanges::default(),
-            auditor: Auditor::default(),
         }
     }
 
@@ -200,7 +196,7 @@ impl Mesh {
             return;
         }
         if let Stage::Open(from) = self.links[slot].stage {
-            self.on_messages(registry, slot, from, received.notifications);
+            self.on_messages(slot, from, received.notifications);
         }
         if let Some(why) = received.end.filter(|_| self.links.contains(slot)) {
             self.close(registry, slot, &why);
@@ -243,7 +239,6 @@ impl Mesh {
         (link.stage, link.deadline) = (Stage::Open(server), None);
         tracing::debug!("election connection with server {} at {}", server.0, link.address);
         self.tune(slot);
-        lock(&self.shared.gate).forget(server);
         let peer = self.peers.entry(server).or_default();
         let old = peer.link.replace(slot);
         let dial = peer.dial.take();
@@ -501,7 +496,6 @@ impl Mesh {
                     return;
                 }
                 peer.link = None;
-                lock(&self.shared.gate).forget(server);
                 let text = format!("closed the election connection with server {} at {address}: {why}", server.0);
                 if is_timed_out {
                     // The peer may never notice, so redial until a new connection has replaced its end too.
@@ -563,7 +557,7 @@ impl Mesh {
                 self.dial(registry, server);
             }
         }
-        self.exchange_statuses(registry, now);
+        self.send_statuses(registry);
     }
 
     /// When [`Mesh::on_time`] must next run.
@@ -573,7 +567,7 @@ impl Mesh {
         }
         let links = self.links.iter().filter_map(|(_, link)| link.deadline);
         let peers = self.peers.values().flat_map(|peer| [peer.dial_back_by, peer.redial_at]).flatten();
-        links.chain(peers).chain(self.auditor.next_time(&self.shared)).min()
+        links.chain(peers).min()
     }
 
     /// Submits the pending events to the core.

@@ -20,6 +20,8 @@ use oxkeeper_machine::sync::atomic::Ordering::{Acquire, Release};
 use oxkeeper_machine::sync::{Arc, Mutex};
 use oxkeeper_machine::time::{Duration, Instant};
 use oxkeeper_proto::quorum::{Packet, PacketRead, PacketReader};
+use oxkeeper_replica::Event;
+use oxkeeper_replica::admission_io::AdmissionEvent;
 use oxkeeper_zab::Input;
 use std::io::{self, ErrorKind};
 
@@ -250,7 +252,7 @@ impl FrameDecoder {
         while self.buffer.len() >= self.wanted.max(1) {
             let stream = self.buffer.split().freeze();
             let consumed = match self.snapshot {
-                Some(_) => self.take_snapshot(shared, link, &stream)?,
+                Some(_) => self.take_snapshot(link, &stream)?,
                 None => self.take_packets(shared, link, &stream)?,
             };
             let rest = &stream[consumed..];
@@ -276,7 +278,10 @@ impl FrameDecoder {
                 PacketRead::Partial => break,
                 PacketRead::Whole { packet, consumed } => {
                     identify_learner(link, &packet);
-                    shared.check_handshake(link, &packet, &rest[..consumed])?;
+                    if let Some(status) = oxkeeper_proto::status::of_handshake(&packet, &rest[..consumed]) {
+                        let event = AdmissionEvent::HandshakeStatus { link: link.id, status: status.into() };
+                        self.events.push(Event::Admission(event).into());
+                    }
                     rest.advance(consumed);
                     link.stats.on_receive(&packet);
                     self.has_pinged |= matches!(packet, Packet::Ping { .. });
@@ -297,12 +302,14 @@ impl FrameDecoder {
     }
 
     /// Feeds the snapshot receiver, and returns how many bytes belonged to the snapshot.
-    fn take_snapshot(&mut self, shared: &PeerShared, link: &PeerLink, bytes: &[u8]) -> Result<usize, String> {
+    fn take_snapshot(&mut self, link: &PeerLink, bytes: &[u8]) -> Result<usize, String> {
         let mut snapshot = self.snapshot.take().expect("a snapshot is being received");
         let taken = snapshot.feed(bytes)?;
         if snapshot.is_whole() {
             let snapshot = Box::new(snapshot.finish()?);
-            shared.check_snapshot(&snapshot.tree)?;
+            if oxkeeper_tree::content_proof::is_pristine(&snapshot.tree) {
+                self.events.push(Event::Admission(AdmissionEvent::EmptySnapshot { link: link.id }).into());
+            }
             self.events.push(CoreEvent::SnapshotReceived { link: link.id, snapshot }.into());
         } else {
             self.snapshot = Some(snapshot);

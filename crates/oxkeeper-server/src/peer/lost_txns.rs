@@ -5,8 +5,8 @@
 //! [`oxkeeper_storage::recovery::gap`] decides what may be written back, and where.
 
 use super::address::Place;
+use super::queries;
 use super::shared::PeerShared;
-use super::{queries, restore_poll};
 use crate::util::supervisor::FailureKind;
 use oxkeeper_machine::net::TcpStream;
 use oxkeeper_machine::sync::atomic::Ordering::SeqCst;
@@ -113,8 +113,9 @@ fn query_at(shared: &PeerShared, place: &Place, hole: &Hole) -> io::Result<Vec<b
 
 /// Sends the logged transactions between two zxids, on a new thread.
 pub fn answer(shared: &Arc<PeerShared>, socket: TcpStream, address: SocketAddr, after: Zxid, before: Zxid) {
-    if (after, before) == restore_poll::QUERY {
-        return restore_poll::respond(shared, &socket);
+    // Release 0.1.1 polls with this range after a restore, and takes a closed connection for a veto.
+    if (after, before) == (Zxid::NONE, Zxid::NONE) {
+        return;
     }
     if (after, before) == oxkeeper_proto::extension::query::RANGE {
         return queries::respond(shared, socket, address);

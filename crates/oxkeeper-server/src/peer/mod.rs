@@ -19,20 +19,18 @@
 //! | [`lost_txns`] | Repairs a gap in a member's log |
 //! | `queries` | Incident queries between members |
 //! | `role_events` | Records elections and membership changes |
-//! | `history_gate` | Refuses peers of another history |
-//! | `digest_audit` | Compares digests with the voters |
+//! | `admission` | Carries out what the replica has decided about its peers' histories |
 //! | [`directory`] | The members' current addresses |
 //! | [`members_file`] | Stores the dynamic configuration |
 //!
 //! [`outputs::Peers`] executes the replica's outputs. Decisions about votes, epochs and history are made elsewhere.
 
+mod admission;
 mod batch;
-mod digest_audit;
 pub mod directory;
 mod election_auth;
 pub mod election_link;
 pub mod election_mesh;
-mod history_gate;
 pub mod history_reader;
 pub mod intake;
 pub mod learner_dial;
@@ -52,7 +50,6 @@ mod own_names;
 pub mod poll_thread;
 pub(crate) mod queries;
 pub(crate) mod restore_barrier;
-pub(crate) mod restore_poll;
 mod role_events;
 pub mod shared;
 pub mod snapshot_receiver;

@@ -21,12 +21,15 @@ use oxkeeper_proto::status;
 use oxkeeper_replica::Input;
 use oxkeeper_replica::output::PeerOutput;
 use oxkeeper_types::ensemble::{Ensemble, HostPort, MemberRules};
+use oxkeeper_types::history::MemberStatus;
 use oxkeeper_types::{Millis, ServerId, Zxid, path};
 use oxkeeper_zab::{LinkId, Members, Notice, RoleChange};
 use std::collections::BTreeMap;
 
 pub struct Peers {
-    shared: Arc<PeerShared>,
+    pub(super) shared: Arc<PeerShared>,
+    /// The statuses for the handshake packets that are about to be sent.
+    pub(super) handshakes: Vec<(LinkId, MemberStatus)>,
     /// The newest notification for each member, encoded.
     frames: BTreeMap<ServerId, Vec<u8>>,
     /// The same for queries ([`PeerOutput::Ask`]).
@@ -90,9 +93,10 @@ impl Peers {
         warn_of_overridden_membership(&shared);
         Peers {
             observed: None,
-            events: RoleEvents::new(shared.options.me),
+            events: RoleEvents::new(shared.options.me, shared.first_membership),
             oracle: shared.oracle_path.clone().map(OracleFile::new),
             shared,
+            handshakes: Vec::new(),
             frames: BTreeMap::new(),
             questions: BTreeMap::new(),
             touched: Vec::new(),
@@ -112,12 +116,7 @@ impl Peers {
         if let Some(file) = &self.shared.options.members_file {
             file.store(&members, &self.shared.core.supervisor);
         }
-        self.shared
-            .server
-            .history
-            .member
-            .update(|state| state.on_membership(&members.active, members.proposed.as_ref()));
-        self.events.on_membership(&self.shared.server.history, &members.active);
+        self.events.on_membership(&self.shared, &members.active);
         let me = members.active.member(self.shared.options.me).filter(|me| !me.client_from_static);
         let client = me.and_then(|me| me.client.clone());
         let (before, now) = (self.shared.directory.get(), self.shared.directory.get().with(&members));
@@ -180,23 +179,19 @@ impl Peers {
             }
         }
         self.events.link_end = None;
+        self.handshakes.clear();
         self.flush(last);
     }
 
     fn send_handshake(&mut self, link: LinkId, packet: &Packet) {
         let Some(open) = lock(&self.shared.links).get(&link).cloned() else { return };
-        let status = self.shared.with_history(|state, tree| match packet {
-            Packet::LeaderInfo { epoch, .. } => state.announce(tree, *epoch, open.server()),
-            _ => state.status(tree, open.server()),
-        });
-        open.put_handshake(packet, &status);
+        match self.handshakes.iter().find(|(of, _)| *of == link) {
+            Some((_, status)) => open.put_handshake(packet, &status.for_peer(open.server())),
+            None => open.put(packet),
+        }
         if !self.touched.contains(&link) {
             self.touched.push(link);
         }
-    }
-
-    pub(crate) fn on_digest_mismatch(&self) {
-        self.shared.on_digest_mismatch();
     }
 
     fn log_notice(&mut self, notice: Notice) {
@@ -206,7 +201,7 @@ impl Peers {
                 let text = "the transaction log's disk has not responded for syncLimit ticks, so this server leaves the quorum until it \
                             does. Check the disk; no acknowledged write is lost";
                 tracing::error!("{text}");
-                self.shared.server.history.incidents.journal.note(Kind::DiskStall, text);
+                self.shared.core.incidents.journal.note(Kind::DiskStall, text);
             }
             Notice::PassedOver { zxid } => {
                 let text = format!(
@@ -261,17 +256,9 @@ impl Peers {
     }
 
     fn enter(&mut self, role: RoleChange) {
-        self.events.on_role(&self.shared.server.history, role);
-        let member = &self.shared.server.history.member;
-        let is_serving = member.update(|state| {
-            state.on_role(role);
-            state.is_serving
-        });
-        if is_serving {
-            member.is_excluded.store(false, Relaxed);
+        self.events.on_role(&self.shared, role);
+        if matches!(role, RoleChange::Following { serving: true, .. } | RoleChange::Observing { serving: true, .. }) {
             self.master_dials = 0;
-        } else {
-            self.shared.reset_suspicion();
         }
         self.observed = if let RoleChange::Observing { leader, .. } = role { Some(leader) } else { None };
         self.shared.is_serving_follower.store(matches!(role, RoleChange::Following { serving: true, .. }), Relaxed);

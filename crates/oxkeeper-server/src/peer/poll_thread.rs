@@ -166,7 +166,6 @@ impl PollThread {
         }
         if let Some(stage) = stage {
             self.learners.enter(stage);
-            self.mesh.auditor.on_role();
         }
         for found in resolved {
             self.mesh.on_resolved(self.poll.registry(), found);

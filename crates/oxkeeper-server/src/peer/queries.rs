@@ -24,7 +24,7 @@ const RESPONSE_BYTES_MAX: usize = 64 << 20;
 /// Fails with [`ErrorKind::Unsupported`] if the member runs ZooKeeper or an older release, or has `incidentCommands=false`.
 pub(crate) fn query(shared: &PeerShared, member: ServerId, query: &[u8]) -> io::Result<Vec<u8>> {
     // ZooKeeper logs an error for each query, and its votes carry no status.
-    if shared.server.history.member.state().peers.get(&member).is_some_and(Option::is_none) {
+    if crate::util::lock::lock(&shared.server.history.member.opaque).contains(&member) {
         return Err(ErrorKind::Unsupported.into());
     }
     let mut response = Err(ErrorKind::NotFound.into());
@@ -51,7 +51,7 @@ fn query_at(shared: &PeerShared, place: &Place, query: &[u8]) -> io::Result<Vec<
 
 /// Serves a query on a new thread.
 pub(super) fn respond(shared: &PeerShared, socket: TcpStream, address: SocketAddr) {
-    let incidents = &shared.server.history.incidents;
+    let incidents = &shared.core.incidents;
     let Some(service) = incidents.service() else { return };
     let socket = std::sync::Arc::new(socket);
     let served = socket.clone();

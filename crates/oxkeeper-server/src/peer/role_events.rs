@@ -1,10 +1,11 @@
 //! Records this member's view of elections and membership changes in the journal. `admin::incident` combines all members' views.
 
+use super::shared::PeerShared;
 use crate::observability::journal::{Event, Kind};
-use crate::shared::history::History;
+use crate::util::lock::lock;
 use oxkeeper_machine::time::Instant;
 use oxkeeper_types::ensemble::Ensemble;
-use oxkeeper_types::{ServerId, Zxid};
+use oxkeeper_types::{Epoch, ServerId, Zxid};
 use oxkeeper_zab::quorum::Quorums;
 use oxkeeper_zab::{LinkEnd, RoleChange};
 
@@ -19,8 +20,9 @@ pub(super) struct RoleEvents {
 }
 
 impl RoleEvents {
-    pub fn new(me: ServerId) -> RoleEvents {
-        RoleEvents { me, leader: None, stopped_serving: Instant::now(), link_end: None, membership: Zxid::ZERO }
+    /// `membership` is the version with which the server has started.
+    pub fn new(me: ServerId, membership: Zxid) -> RoleEvents {
+        RoleEvents { me, leader: None, stopped_serving: Instant::now(), link_end: None, membership }
     }
 
     pub fn on_link_closed(&mut self, why: &LinkEnd) {
@@ -29,23 +31,24 @@ impl RoleEvents {
         }
     }
 
-    pub fn on_role(&mut self, history: &History, role: RoleChange) {
+    pub fn on_role(&mut self, shared: &PeerShared, role: RoleChange) {
         let (leader, epoch) = match role {
             RoleChange::Leading { epoch } => (self.me, epoch),
-            RoleChange::Following { leader, serving: true } | RoleChange::Observing { leader, serving: true } => {
-                (leader, history.member.state().current_epoch)
-            }
+            RoleChange::Following { leader, serving: true } | RoleChange::Observing { leader, serving: true } => (
+                leader,
+                lock(&shared.server.history.member.status).as_ref().map_or(Epoch(0), |status| status.current_epoch),
+            ),
             _ => {
                 let Some(leader) = self.leader.take() else { return };
                 self.stopped_serving = Instant::now();
                 let lost = Event::now(Kind::LeaderLost, self.cause(leader));
-                return history.incidents.journal.record(Event { leader: Some(leader.0), ..lost });
+                return shared.core.incidents.journal.record(Event { leader: Some(leader.0), ..lost });
             }
         };
         if self.leader.replace(leader).is_none() {
             let text = format!("server {} leads epoch {}", leader.0, epoch.0);
             let joined = Event::lasting(Kind::Election, self.stopped_serving.elapsed().as_millis() as i64, text);
-            history.incidents.journal.record(Event { leader: Some(leader.0), epoch: Some(epoch.0), ..joined });
+            shared.core.incidents.journal.record(Event { leader: Some(leader.0), epoch: Some(epoch.0), ..joined });
         }
     }
 
@@ -60,16 +63,15 @@ impl RoleEvents {
         }
     }
 
-    pub fn on_membership(&mut self, history: &History, active: &Ensemble) {
-        let known = history.startup.get().map_or(self.membership, |startup| startup.membership.max(self.membership));
+    pub fn on_membership(&mut self, shared: &PeerShared, active: &Ensemble) {
         // A new leader gives a configured membership the first zxid of its epoch.
-        if active.version() > known && active.version().counter() > 0 {
+        if active.version() > self.membership && active.version().counter() > 0 {
             self.membership = active.version();
             let voters = Quorums::of(active).voters();
             let observers = Vec::from_iter(active.members().keys().filter(|id| !voters.contains(id)).map(|id| id.0));
             let (version, voters) = (active.version(), Vec::from_iter(voters.iter().map(|id| id.0)));
             let text = format!("the membership changed at {version}: voters {voters:?}, observers {observers:?}");
-            history.incidents.journal.note(Kind::Membership, text);
+            shared.core.incidents.journal.note(Kind::Membership, text);
         }
     }
 }

@@ -2,9 +2,7 @@
 
 use super::address::Resolved;
 use super::auth::PeerAuth;
-use super::digest_audit::Suspicion;
 use super::directory::CurrentDirectory;
-use super::history_gate::HistoryGate;
 use super::link::PeerLink;
 use super::options::PeerOptions;
 use crate::observability::metrics::Metrics;
@@ -15,7 +13,7 @@ use hashbrown::HashMap;
 use oxkeeper_machine::net::Waker;
 use oxkeeper_machine::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use oxkeeper_machine::sync::{Arc, Mutex};
-use oxkeeper_types::ServerId;
+use oxkeeper_types::{ServerId, Zxid};
 use oxkeeper_zab::{LinkId, RoleChange};
 use std::collections::BTreeMap;
 
@@ -36,6 +34,7 @@ pub struct PeerShared {
     pub(crate) oracle_path: Option<std::path::PathBuf>,
     /// `messageTracker.BufferSize`, if the tracker is enabled.
     pub(crate) tracked_messages: std::sync::OnceLock<usize>,
+    pub(super) status_requests: Mutex<Vec<(ServerId, StatusRequest)>>,
     /// Work for the `peers` thread.
     pub inbox: Mutex<PollInbox>,
     pub waker: Waker,
@@ -43,8 +42,15 @@ pub struct PeerShared {
     pub dial: Mutex<u64>,
     /// A repair request is being served. Only one runs at a time, because it reads the log.
     pub is_answering: AtomicBool,
-    pub(super) gate: Mutex<HistoryGate>,
-    pub(super) suspicion: Suspicion,
+    /// The version of the membership with which the server has started.
+    pub(crate) first_membership: Zxid,
+}
+
+/// What admission requests of an election connection.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum StatusRequest {
+    Send { wants_response: bool },
+    Disconnect,
 }
 
 /// Work that other threads queue for the `peers` thread.
@@ -83,12 +89,12 @@ impl PeerShared {
             observer_port: None,
             is_serving_follower: AtomicBool::new(false),
             oracle_path: None,
+            status_requests: Mutex::default(),
             inbox: Mutex::default(),
             waker,
             dial: Mutex::new(0),
             is_answering: AtomicBool::new(false),
-            gate: Mutex::default(),
-            suspicion: Suspicion::default(),
+            first_membership: Zxid::ZERO,
         }
     }
 

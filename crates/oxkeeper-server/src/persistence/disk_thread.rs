@@ -7,7 +7,7 @@
 #[allow(deprecated)]
 pub use crate::legacy::startup::{EXIT_DISK_FAILED, EXIT_TRUNCATE_FAILED};
 
-use super::replacement::keep_copy;
+use super::{history_file, replacement};
 use crate::observability::journal::{Event, Kind};
 use crate::observability::metrics::groups::DiskMetrics;
 use crate::observability::metrics::{Metrics, bump};
@@ -15,6 +15,7 @@ use crate::shared::core_queue::{CoreEvent, CoreQueue};
 use crate::shared::history::ReceivedSnapshot;
 use crate::shared::history::{History, StorageContext};
 use crate::shared::options::Batching;
+use crate::shared::space::SpaceState;
 use crate::util::clock::millis_between;
 use crate::util::lock::lock;
 use crate::util::supervisor::FailureKind;
@@ -22,9 +23,11 @@ use oxkeeper_machine::sync::atomic::Ordering::Relaxed;
 use oxkeeper_machine::sync::{Arc, Condvar, Mutex, PoisonError};
 use oxkeeper_machine::time::Instant;
 use oxkeeper_replica::Input;
+use oxkeeper_replica::admission_io::{AdmissionEvent, Store, When};
 use oxkeeper_storage::log::SyncObserver;
 use oxkeeper_storage::log::writer::slow_sync_text;
 use oxkeeper_storage::recover::{RecoverOptions, recover};
+use oxkeeper_storage::recovery::anchor::Anchor;
 use oxkeeper_storage::recovery::degraded::is_loss;
 use oxkeeper_storage::{Persister, StorageError, StorageResult};
 use oxkeeper_types::persist::{Persist, Persisted};
@@ -46,6 +49,7 @@ pub struct DiskQueue {
     waiting: Mutex<Waiting>,
     wake: Condvar,
     history: Arc<History>,
+    space: Arc<SpaceState>,
 }
 
 #[derive(Default)]
@@ -87,7 +91,11 @@ fn bytes(request: &Persist) -> usize {
 
 impl DiskQueue {
     pub fn new(history: Arc<History>) -> DiskQueue {
-        DiskQueue { history, ..DiskQueue::default() }
+        DiskQueue::with_budget(history, Arc::default())
+    }
+
+    pub(crate) fn with_budget(history: Arc<History>, space: Arc<SpaceState>) -> DiskQueue {
+        DiskQueue { history, space, ..DiskQueue::default() }
     }
 
     /// Queues all `requests`. `received` holds the snapshots that they install, in the same order.
@@ -97,7 +105,7 @@ impl DiskQueue {
         }
         let total = requests.iter().map(bytes).sum();
         self.history.backlog.grow(total);
-        self.history.space.on_queued(total);
+        self.space.on_queued(total);
         let mut waiting = lock(&self.waiting);
         waiting.arrivals.push_back((Instant::now(), requests.len()));
         waiting.requests.extend(requests.drain(..).map(|request| match request {
@@ -124,7 +132,7 @@ impl DiskQueue {
     }
     /// Ends the thread once the queue is empty.
     pub fn stop(&self) {
-        self.history.space.stop();
+        self.space.stop();
         lock(&self.waiting).stopped = true;
         self.wake.notify_one();
     }
@@ -180,13 +188,13 @@ struct Halted;
 
 impl DiskThread {
     fn note_repair(&self, text: String) {
-        self.server.history.incidents.journal.note(Kind::Repair, text);
+        self.core.incidents.journal.note(Kind::Repair, text);
     }
 
     /// Runs until the queue is stopped, and closes the log unless the server was halted.
     pub fn run(mut self) {
         self.persister.observe(Box::new(SlowSyncs {
-            history: self.server.history.clone(),
+            core: self.core.clone(),
             metrics: self.metrics.clone(),
             thread: format!("SyncThread:{}", self.server_id),
             threshold_ms: self.server.files.slow_sync.as_millis(),
@@ -203,7 +211,7 @@ impl DiskThread {
         let queue = self.queue.clone();
         let mut synced = Instant::now();
         while let Some(batch) = queue.take(&self.server.files.batching, synced, &self.metrics.disk) {
-            self.store_history()?;
+            self.store_history(self.server.history.member.take_due())?;
             let mut persists = Vec::with_capacity(batch.len());
             for request in batch {
                 match request {
@@ -213,10 +221,8 @@ impl DiskThread {
                     }
                     DiskRequest::Persist(request @ Persist::CurrentEpoch(epoch)) => {
                         self.persist(&mut persists)?;
-                        let state = self.server.handover.read();
-                        self.server.history.member.update(|member| member.on_current_epoch(&state.tree, epoch));
-                        drop(state);
-                        self.store_history()?;
+                        let member = &self.server.history.member;
+                        self.store_history(member.take_until(|when| when == When::BeforeEpoch(epoch)))?;
                         persists.push(request);
                     }
                     DiskRequest::Persist(request) => persists.push(request),
@@ -227,6 +233,7 @@ impl DiskThread {
                 }
             }
             self.persist(&mut persists)?;
+            self.store_history(self.server.history.member.take_due())?;
             synced = Instant::now();
         }
         self.check_running()
@@ -248,9 +255,18 @@ impl DiskThread {
         self.fail(FailureKind::Disk, message)
     }
 
-    fn store_history(&self) -> Result<(), Halted> {
+    fn store_history(&self, stores: Vec<Store>) -> Result<(), Halted> {
         self.check_running()?;
-        self.server.history.member.store(&self.server).map_err(|error| self.write_failed(&error))
+        let Some(identity) = stores.last().map(|store| store.record.identity) else { return Ok(()) };
+        history_file::store(&self.server, stores, false).map_err(|error| self.write_failed(&error))?;
+        self.core.enqueue(oxkeeper_replica::Event::Admission(AdmissionEvent::Stored(identity)));
+        Ok(())
+    }
+
+    /// After a truncation or a snapshot installation.
+    fn bind_history(&mut self) -> StorageResult<()> {
+        self.persister.take_anchor();
+        history_file::bind(&self.server, Anchor::of_files(&*self.server.disk, &self.server.files.dirs)?)
     }
 
     /// Syncs and reports once per batch. A large batch is split, so that a slow disk is not mistaken for an unresponsive one.
@@ -275,6 +291,9 @@ impl DiskThread {
     fn persist_part(&mut self, batch: &mut Vec<Persist>) -> Result<(), Halted> {
         let (done, start, end) = self.metrics.disk.timed(|| self.persister.persist(batch));
         let done = done.map_err(|error| self.write_failed(&error))?;
+        if let Some(anchor) = self.persister.take_anchor() {
+            history_file::bind(&self.server, Some(anchor)).map_err(|error| self.write_failed(&error))?;
+        }
         let appends = batch.iter().filter(|request| matches!(request, Persist::Append { .. })).count() as u64;
         if appends > 0 {
             self.metrics.core.batch_size.add(appends);
@@ -283,11 +302,10 @@ impl DiskThread {
         }
         let total = batch.iter().map(bytes).sum();
         self.server.history.backlog.shrink(total);
-        self.server.history.space.on_written(total);
+        self.queue.space.on_written(total);
         batch.clear();
         self.note_synced();
         if done.contains(&Persisted::Healed) {
-            self.server.history.member.state().on_healed();
             tracing::warn!("repaired from the leader's snapshot: this server is no longer degraded");
             self.note_repair("repaired from the leader's snapshot; no longer degraded".into());
         }
@@ -312,7 +330,9 @@ impl DiskThread {
         let history = self.server.history.clone();
         let _files = history.end_generation();
         self.check_running()?;
-        match keep_copy(&self.server, None, zxid).and_then(|()| self.truncate_and_recover(request)) {
+        let truncated =
+            replacement::prepare(&self.server, None, zxid).and_then(|()| self.truncate_and_recover(request));
+        match truncated.and_then(|event| self.bind_history().map(|()| event)) {
             Ok(event) => self.core.put_one(event),
             Err(error) if self.server.files.recover.heals && is_loss(&error) => {
                 let message = format!("the truncated log is unreadable; restarting to be repaired by peers: {error}");
@@ -354,9 +374,11 @@ impl DiskThread {
         let history = self.server.history.clone();
         let _files = history.end_generation();
         self.check_running()?;
-        let _waits = history.space.installing();
-        match keep_copy(&self.server, Some(&tree), zxid).and_then(|()| self.persister.install(writer, &trailers, zxid))
-        {
+        let space = self.queue.space.clone();
+        let _waits = space.installing();
+        let prepared = replacement::prepare(&self.server, Some(&tree), zxid);
+        let installed = prepared.and_then(|()| self.persister.install(writer, &trailers, zxid));
+        match installed.and_then(|file| self.bind_history().map(|()| file)) {
             Ok(file) => {
                 tracing::info!("installed the leader's snapshot as {}", file.path.display());
                 self.note_repair(format!("replaced its data with the leader's snapshot at {}", file.zxid));
@@ -371,7 +393,7 @@ impl DiskThread {
 
 /// Logs slow syncs with the text of ZooKeeper's `FileTxnLog.commit`, which alerts match.
 struct SlowSyncs {
-    history: Arc<History>,
+    core: Arc<CoreQueue>,
     metrics: Arc<Metrics>,
     thread: String,
     threshold_ms: u128,
@@ -391,7 +413,7 @@ impl SyncObserver for SlowSyncs {
             bump(&self.metrics.core.slow_syncs, 1);
             tracing::warn!("{}", slow_sync_text(&self.thread, took_ms as u64, file_bytes));
             let stall = Event::lasting(Kind::DiskStall, took_ms as i64, "a sync of the transaction log was slow");
-            self.history.incidents.journal.record(stall);
+            self.core.incidents.journal.record(stall);
         }
     }
 }
@@ -435,7 +457,7 @@ mod tests {
         let (lines, metrics, log) = (Lines::default(), Arc::new(Metrics::new(1)), Path::new("log.1"));
         let thread = "SyncThread:3".to_owned();
         let mut syncs = SlowSyncs {
-            history: Arc::default(),
+            core: Arc::default(),
             metrics: metrics.clone(),
             thread,
             threshold_ms: 1000,

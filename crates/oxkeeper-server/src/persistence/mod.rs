@@ -1,6 +1,7 @@
 //! Recovery, and the threads that write and verify the transaction log and snapshots.
 
 pub mod disk_thread;
+mod history_file;
 pub mod recovery;
 mod replacement;
 pub(crate) mod reserve;

@@ -1,23 +1,25 @@
 //! Recovers the state from the data files, and logs the findings.
 
-use crate::shared::member_history::Startup;
+use super::history_file::record_of;
 use crate::shared::options::FileOptions;
 use crate::util::command_target::command_target;
 use crate::util::random;
 use oxkeeper_machine::sync::Arc;
 use oxkeeper_machine::time::{Duration, Instant};
 use oxkeeper_replica::State;
+use oxkeeper_replica::admission_io::AdmissionSetup;
 use oxkeeper_storage::findings::{Finding, Weight};
 use oxkeeper_storage::log::LogWriter;
 use oxkeeper_storage::recover::{Epochs, Recovered, RecoveryReport};
 use oxkeeper_storage::recovery::accept_loss::last_recoverable;
-use oxkeeper_storage::recovery::degraded::recover_and_classify;
+use oxkeeper_storage::recovery::anchor::Anchor;
+use oxkeeper_storage::recovery::degraded::{lacks_logs, recover_and_classify};
 use oxkeeper_storage::recovery::gap::Hole;
 use oxkeeper_storage::recovery::identity::{self, HistoryRecord, PAIRING_FILE};
 use oxkeeper_storage::recovery::resolve::ZOO_CFG;
 use oxkeeper_storage::recovery::rollback::DataState;
 use oxkeeper_storage::{Disk, Persister, StorageResult, last_synced};
-use oxkeeper_types::{Epoch, Zxid};
+use oxkeeper_types::{ServerId, Zxid};
 use oxkeeper_zab::Durable;
 
 /// The recovered state.
@@ -37,20 +39,31 @@ pub struct Loaded {
 
 /// Loads the newest valid snapshot and replays the log after it.
 pub fn load(disk: Arc<dyn Disk>, files: &FileOptions) -> StorageResult<Loaded> {
-    load_and_classify(disk, files).map(|(loaded, ..)| loaded)
+    load_and_classify(disk, files, None).map(|(loaded, ..)| loaded)
 }
 
 /// What recovery found beyond [`Loaded`].
 pub(crate) struct Classified {
-    pub data_state: DataState,
     pub replay_time: Duration,
-    pub history: Startup,
+    pub history: HistoryRecord,
+    pub admission: AdmissionSetup,
 }
 
-pub(crate) fn load_and_classify(disk: Arc<dyn Disk>, files: &FileOptions) -> StorageResult<(Loaded, Classified)> {
+pub(crate) fn load_and_classify(
+    disk: Arc<dyn Disk>,
+    files: &FileOptions,
+    me: Option<ServerId>,
+) -> StorageResult<(Loaded, Classified)> {
     let start = Instant::now();
     let (recovered, data_state) = recover_and_classify(disk.clone(), &files.dirs, &files.recover)?;
-    let history = load_history(&*disk, files, &recovered, data_state)?;
+    let history = load_history(&*disk, files, &recovered, me)?;
+    let mut admission = AdmissionSetup::default();
+    (admission.record, admission.seed) = (record_of(&history), random::from_system());
+    (admission.has_no_files, admission.can_abstain) = (!identity::has_data(&*disk, &files.dirs)?, files.recover.heals);
+    if let DataState::RolledBack(last) = data_state {
+        (admission.rolled_back_to, admission.may_resume) = (Some(last), !lacks_logs(&*disk, &files.dirs));
+    }
+    admission.config_file = command_target().to_owned();
     let Recovered { tree, last, epochs, recent, report } = recovered;
     log_findings(&report);
     if report.wound.is_some() {
@@ -81,35 +94,40 @@ pub(crate) fn load_and_classify(disk: Arc<dyn Disk>, files: &FileOptions) -> Sto
     let persister = if files.keeps_log { Persister::new(log) } else { Persister::without_log(log) };
     let state = State { tree };
     let loaded = Loaded { state, persister, replayed, snapshot_wanted, durable, hole: report.hole, took };
-    Ok((loaded, Classified { data_state, replay_time: report.replay_time, history }))
+    Ok((loaded, Classified { replay_time: report.replay_time, history, admission }))
 }
 
 fn load_history(
     disk: &dyn Disk,
     files: &FileOptions,
     recovered: &Recovered,
-    state: DataState,
-) -> StorageResult<Startup> {
+    me: Option<ServerId>,
+) -> StorageResult<HistoryRecord> {
     let dirs = &files.dirs;
     let stored = HistoryRecord::load(disk, &dirs.snapshots)?;
     if stored.is_none() && !dirs.are_one() && recovered.last > Zxid::ZERO && recovered.report.log.last_logged.is_none()
     {
         tracing::warn!("there are snapshots, but no logs in {}; check that it is mounted", dirs.logs.display());
     }
-    let mut record = identity::reconcile(stored.clone(), recovered, dirs, &mut || random::from_system().max(1));
+    // A degraded member's files may be those of another volume for the moment, so it leaves the record as it is.
+    let is_degraded = recovered.report.wound.is_some();
+    let mut matching = if is_degraded { stored.clone() } else { HistoryRecord::load_matching(disk, dirs)? };
+    if let Some(copy) = matching.as_mut().filter(|record| record.server.zip(me).is_some_and(|(user, me)| user != me)) {
+        (copy.directory, copy.is_trusted) = (0, false);
+    }
+    let mut record = identity::reconcile(matching, recovered, dirs, &mut || random::from_system().max(1));
     identity::note_unlisted_logs(disk, dirs, &mut record)?;
+    record.server = me.or(record.server);
+    // Release 0.1.1 would take an outdated list for a membership override.
+    record.voters.clear();
+    if !is_degraded {
+        record.anchor = Anchor::of_files(disk, dirs)?;
+    }
     if stored.as_ref() != Some(&record) || (!dirs.are_one() && !disk.exists(&dirs.logs.join(PAIRING_FILE))) {
         record.store(disk, dirs)?;
     }
     record.identity.iter().for_each(|identity| tracing::info!("the data belongs to history {}", identity.id));
-    Ok(Startup {
-        record,
-        current_epoch: recovered.epochs.map_or(Epoch(0), |epochs| epochs.current),
-        is_empty: !identity::has_data(disk, dirs)?,
-        is_degraded: recovered.report.wound.is_some(),
-        is_rolled_back: matches!(state, DataState::RolledBack(_)),
-        heals: files.recover.heals,
-    })
+    Ok(record)
 }
 
 /// Logs what the operator can do if no leader can repair this degraded member.

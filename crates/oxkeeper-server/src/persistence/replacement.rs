@@ -1,22 +1,36 @@
 //! Keeps a copy of possibly committed data before a leader's snapshot or truncation replaces it.
 
+use super::history_file;
 use crate::shared::history::StorageContext;
 use oxkeeper_machine::sync::atomic::Ordering::Relaxed;
+use oxkeeper_replica::admission_io::{Retention, When};
 use oxkeeper_storage::StorageResult;
 use oxkeeper_storage::recovery::{identity, replaced};
 use oxkeeper_tree::Tree;
 use oxkeeper_types::Zxid;
 
-/// The caller owns the files. Without a `snapshot`, the log is about to be truncated to `new_last`.
-pub(super) fn keep_copy(server: &StorageContext, snapshot: Option<&Tree>, new_last: Zxid) -> StorageResult<()> {
+/// The caller owns the files, and binds `.history` to them again afterwards. Without a `snapshot`, the log is about to be
+/// truncated to `new_last`.
+pub(super) fn prepare(server: &StorageContext, snapshot: Option<&Tree>, new_last: Zxid) -> StorageResult<()> {
+    let stores = server.history.member.take_until(|when| matches!(when, When::BeforeReplacement(_)));
+    let retention = match stores.last().map(|store| store.when) {
+        Some(When::BeforeReplacement(retention)) => retention,
+        _ => Retention::default(),
+    };
+    keep_copy(server, retention, snapshot, new_last)?;
+    history_file::store(server, stores, true)
+}
+
+fn keep_copy(
+    server: &StorageContext,
+    retention: Retention,
+    snapshot: Option<&Tree>,
+    new_last: Zxid,
+) -> StorageResult<()> {
     let StorageContext { handover, history, disk, files } = server;
     let state = handover.read();
-    let shared = history.member.update(|member| {
-        let shared = member.kept_after(&state.tree, snapshot, new_last);
-        member.on_replaced(new_last, snapshot.is_some());
-        shared
-    });
-    let has_nodes = !oxkeeper_storage::recovery::decision::is_pristine(&state.tree);
+    let shared = retention.kept_after(&state.tree, snapshot, new_last);
+    let has_nodes = !oxkeeper_tree::content_proof::is_pristine(&state.tree);
     drop(state);
     let Some(shared) = shared else { return Ok(()) };
     if !has_nodes && !identity::has_data(&**disk, &files.dirs)? {

@@ -4,7 +4,7 @@
 //! process ends. Only operations that are safe to repeat are retried. A sync never is: a durable write claims its
 //! space first, and any failure after that is passed on.
 
-use crate::shared::history::History;
+use crate::shared::space::SpaceState;
 use crate::util::lock::lock;
 use oxkeeper_machine::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use oxkeeper_machine::sync::{Arc, Mutex};
@@ -24,7 +24,7 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 /// The reserves by volume.
 pub(crate) struct Reserves {
     disk: Arc<dyn Disk>,
-    history: Arc<History>,
+    state: Arc<SpaceState>,
     held: Mutex<BTreeMap<u64, Held>>,
 }
 
@@ -53,8 +53,8 @@ pub(crate) enum Writer {
 }
 
 impl Reserves {
-    pub fn new(disk: Arc<dyn Disk>, history: Arc<History>) -> Arc<Reserves> {
-        Arc::new(Reserves { disk, history, held: Mutex::default() })
+    pub fn new(disk: Arc<dyn Disk>, state: Arc<SpaceState>) -> Arc<Reserves> {
+        Arc::new(Reserves { disk, state, held: Mutex::default() })
     }
 
     pub fn disk_for(self: &Arc<Self>, writer: Writer) -> Arc<dyn Disk> {
@@ -122,7 +122,7 @@ impl ReserveDisk {
 
     /// Repeats `operation`, which needs about `bytes` for `path`, until it has the space.
     fn retry<T>(&self, path: &Path, bytes: u64, operation: impl Fn() -> io::Result<T>) -> io::Result<T> {
-        let (state, mut stalled) = (&self.reserves.history.space, None);
+        let (state, mut stalled) = (&self.reserves.state, None);
         loop {
             let error = match operation() {
                 Err(error) if is_out_of_space(&error) => error,

@@ -91,8 +91,8 @@ impl Volume {
 
 impl Monitor {
     fn run(mut self, server: &ServerState) {
-        let history = self.storage.history.clone();
-        while !history.space.is_stopped() {
+        let space = self.core.space.clone();
+        while !space.is_stopped() {
             self.estimate_snapshot();
             if Instant::now() >= self.paused_until
                 && let Err(error) = self.reclaim()
@@ -104,7 +104,7 @@ impl Monitor {
                 self.core.put_one(CoreEvent::Input(Input::Tick));
             }
             resolve::poll(&*self.storage.disk, &self.storage.files.dirs, server, &self.core);
-            history.space.wait(INTERVAL);
+            space.wait(INTERVAL);
         }
     }
 
@@ -150,7 +150,7 @@ impl Monitor {
 
     /// Returns whether the disk has become full, or has room again.
     fn publish(&mut self) -> bool {
-        let (state, dirs) = (&self.storage.history.space, &self.storage.files.dirs);
+        let (state, dirs) = (&self.core.space, &self.storage.files.dirs);
         let (written, was_full) = (state.written(), state.is_full());
         let Some([log, data]) = self.measure() else { return false };
         let volumes = [("dataLogDir", &dirs.logs, log), ("dataDir", &dirs.snapshots, data)];

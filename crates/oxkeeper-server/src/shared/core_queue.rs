@@ -4,7 +4,9 @@ use crate::shared::combiner::{Combiner, Who};
 use crate::shared::connection::handle::ConnectionHandle;
 use crate::shared::history::ReceivedSnapshot;
 use crate::shared::hosting::Hosting;
+use crate::shared::incidents::Incidents;
 use crate::shared::read_barrier::ReadBarrier;
+use crate::shared::space::SpaceState;
 use crate::shared::transfer::TransferMailbox;
 use crate::util::clock::Clock;
 use crate::util::lock::lock;
@@ -104,6 +106,9 @@ pub struct CoreQueue {
     pub(crate) transfer: TransferMailbox,
     pub(crate) supervisor: Supervisor,
     pub(crate) hosting: Hosting,
+    pub(crate) incidents: Incidents,
+    /// The budget that the core reads before each round.
+    pub(crate) space: Arc<SpaceState>,
     /// Locked by the combiner. Present while the core thread runs.
     worker: Mutex<Option<Worker>>,
 }

@@ -1,9 +1,7 @@
 //! The storage state shared by the threads that write, send and receive transactions and snapshots.
 
-use crate::shared::incidents::Incidents;
 use crate::shared::member_history::MemberHistory;
 use crate::shared::options::FileOptions;
-use crate::shared::space::SpaceState;
 use crate::shared::state::SharedState;
 use crate::util::lock::lock;
 use oxkeeper_machine::sync::atomic::Ordering::{Relaxed, SeqCst};
@@ -11,10 +9,8 @@ use oxkeeper_machine::sync::atomic::{AtomicI64, AtomicU64, AtomicUsize};
 use oxkeeper_machine::sync::{Arc, Mutex, MutexGuard};
 use oxkeeper_replica::State;
 use oxkeeper_storage::Disk;
-use oxkeeper_storage::recovery::rollback::DataState;
 use oxkeeper_storage::snapshot::SnapshotWriter;
 use oxkeeper_tree::Tree;
-use oxkeeper_types::Zxid;
 use oxkeeper_types::limits::DISK_BYTES_MAX;
 
 /// What the log and snapshot code needs from the rest of the server.
@@ -68,18 +64,6 @@ pub struct History {
     /// See [`History::own_files`].
     files: Mutex<()>,
     pub(crate) member: MemberHistory,
-    pub(crate) space: SpaceState,
-    pub(crate) incidents: Incidents,
-    pub(crate) startup: std::sync::OnceLock<StartupData>,
-}
-
-/// What an ensemble member found when it started.
-#[derive(Debug)]
-pub(crate) struct StartupData {
-    pub state: DataState,
-    pub last: Zxid,
-    /// The version of the membership.
-    pub membership: Zxid,
 }
 
 impl History {

@@ -92,8 +92,8 @@ pub(crate) fn identity_text(options: &AuthOptions, ids: &[Id]) -> Option<String>
 
 impl ServerState {
     /// Records who is behind a connection. Call it whenever its session or its identities change.
-    pub(crate) fn identify(&self, link: &ConnectionHandle, session: SessionId, ids: &[Id]) {
-        let journal = &self.history.incidents.journal;
+    pub(crate) fn identify(&self, incidents: &Incidents, link: &ConnectionHandle, session: SessionId, ids: &[Id]) {
+        let journal = &incidents.journal;
         if !journal.is_enabled() {
             return;
         }

@@ -22,7 +22,6 @@ use crate::settings::EnsembleSettings;
 use crate::shared::connection::handle::ConnectionHandle;
 use crate::shared::core_queue::CoreQueue;
 use crate::shared::history::{History, StorageContext};
-use crate::shared::member_history::Startup;
 use crate::shared::options::FileOptions;
 use crate::shared::server_state::ServerState;
 use crate::shared::state::SharedState;
@@ -36,7 +35,7 @@ use oxkeeper_proto::frame::FourLetterWord;
 use oxkeeper_replica::output::Mode;
 use oxkeeper_replica::{Options, State};
 use oxkeeper_storage::Persister;
-use oxkeeper_types::{ConnId, Millis, ServerId};
+use oxkeeper_types::{ConnId, Millis};
 use std::io;
 use std::path::Path;
 
@@ -65,12 +64,13 @@ impl Context {
         let history = Arc::new(History::default());
         history.synced.store(state.tree.last_processed().0, Relaxed);
         let state = Arc::new(SharedState::new(state));
-        let reserves = Reserves::new(host.disk.clone(), history.clone());
+        let core = CoreQueue::supervised(&host.supervisor);
+        let reserves = Reserves::new(host.disk.clone(), core.space.clone());
         let disk = reserves.disk_for(Writer::Snapshots);
         Context {
             server: Arc::new(ServerState::new(state.clone(), history.clone(), options, clock, role)),
-            core: CoreQueue::supervised(&host.supervisor),
-            disk: Arc::new(DiskQueue::new(history.clone())),
+            disk: Arc::new(DiskQueue::with_budget(history.clone(), core.space.clone())),
+            core,
             storage: StorageContext { handover: state, history, disk, files },
             metrics: Arc::new(Metrics::new(io_threads)),
             io_threads,
@@ -91,16 +91,6 @@ impl Context {
             self.core.abandon();
             self.supervisor().join_all();
         }
-    }
-
-    pub fn start_history(&self, startup: Startup, ensemble: Option<&EnsembleSettings>) {
-        let member = &self.storage.history.member;
-        member.start(ensemble.map_or(ServerId(0), |ensemble| ensemble.zab.me), startup);
-        if let Some(EnsembleSettings { zab, .. }) = ensemble {
-            member.state().on_membership(&zab.ensemble, zab.last_seen.as_ref().filter(|_| zab.reconfig_enabled));
-        }
-        let disk = Arc::downgrade(&self.disk);
-        member.wake_disk.get_or_init(|| Box::new(move || disk.upgrade().iter().for_each(|disk| disk.wake())));
     }
 
     /// Also starts the space thread, which ends with the disk thread.

@@ -18,11 +18,11 @@ pub(crate) use instance::Instance;
 use crate::core::replica::CoreReplica;
 use crate::http::{self, HttpOptions, HttpServer};
 use crate::observability::audit_log::ServerEvent;
-use crate::peer::restore_poll;
 use crate::persistence::recovery::{self, Classified, Loaded};
 use crate::settings::ServerSettings;
 use crate::shared::options::FileOptions;
 use crate::util::clock::Clock;
+use crate::util::lock::lock;
 use crate::util::supervisor::Supervisor;
 use components::{Context, server_info};
 use oxkeeper_machine::sync::Arc;
@@ -71,10 +71,11 @@ fn start_components<R: CoreReplica + 'static>(
 
     let clock = Clock::default();
     let (Loaded { state, persister, replayed, snapshot_wanted, durable, hole, took }, classified) =
-        recovery::load_and_classify(host.disk.clone(), &files)?;
-    let Classified { data_state, replay_time, history } = classified;
+        recovery::load_and_classify(host.disk.clone(), &files, ensemble.as_ref().map(|of| of.zab.me))?;
+    let Classified { replay_time, history, admission } = classified;
     let mut setup = Setup::new(options.clone());
     setup.ensemble = ensemble.as_ref().map(|ensemble| ensemble.zab.clone()).zip(durable);
+    setup.admission = Some(admission);
     (setup.replayed, setup.snapshot_wanted) = (replayed, snapshot_wanted);
     features.topology.configure_replica(&mut setup);
     features.optional.configure_replica(&mut setup);
@@ -83,15 +84,14 @@ fn start_components<R: CoreReplica + 'static>(
     let role = if ensemble.is_some() { Mode::Looking } else { Mode::Standalone };
     let context = Context::new(state, role, options, clock, host, files, client_options.threads.max(1));
     *created = Some(context.clone());
-    context.start_history(history, ensemble);
+    *lock(&context.storage.history.member.stored) = Some(history);
     context.metrics.recovered(took, replay_time, replayed);
     if features.has_null_metrics {
         context.metrics.use_null_provider();
     }
 
     // Binding the peer ports may take retries. Until it succeeds, clients are refused instead of left waiting.
-    let peer_ports =
-        ensemble.map(|ensemble| PeerPorts::bind(&context, ensemble.peers.clone(), &features)).transpose()?;
+    let peer_ports = ensemble.map(|ensemble| PeerPorts::bind(&context, ensemble, &features)).transpose()?;
     let peers = peer_ports.as_ref().map(|ports| &ports.shared);
     let http_descriptors = http.as_ref().map_or(0, http::descriptors_needed);
     let (client_ports, commands) =
@@ -112,9 +112,6 @@ fn start_components<R: CoreReplica + 'static>(
     context.start_scrubber()?;
     let backend = || context.http_backend(&incidents, peers, audit.as_ref());
     let http = http.map(|options| HttpServer::start(options, backend(), restored)).transpose()?;
-    if let Some((ensemble, peers)) = ensemble.zip(peers) {
-        restore_poll::start(peers, data_state, &ensemble.zab.ensemble)?;
-    }
     context.start_admin(&client_ports.port, info, commands)?;
     // Before the I/O threads, so that this record precedes those of clients.
     if let Some(audit) = &audit {

@@ -7,10 +7,10 @@ use crate::client::io_thread::{self, IoThread};
 use crate::client::port::{ClientPort, Command, IoHandle};
 use crate::client::sasl::{ClientSasl, Workers};
 use crate::peer::listeners::Listeners;
+use crate::peer::lost_txns;
 use crate::peer::poll_thread::{self, PollThread};
 use crate::peer::shared::PeerShared;
-use crate::peer::{PeerOptions, lost_txns};
-use crate::settings::{Features, ServerSettings};
+use crate::settings::{EnsembleSettings, Features, ServerSettings};
 use crate::shared::options::ClientPortOptions;
 use oxkeeper_machine::descriptors;
 use oxkeeper_machine::net::{Poll, Waker};
@@ -128,12 +128,14 @@ pub(super) struct PeerPorts {
 }
 
 impl PeerPorts {
-    pub fn bind(context: &Context, options: PeerOptions, features: &Features) -> Result<PeerPorts, StartError> {
+    pub fn bind(context: &Context, ensemble: &EnsembleSettings, features: &Features) -> Result<PeerPorts, StartError> {
+        let options = ensemble.peers.clone();
         let Context { storage, core, metrics, .. } = context.clone();
         let listeners = Listeners::bind(&options).map_err(StartError::PeerPort)?;
         let poll = Poll::new(poll_thread::EVENTS_MAX)?;
         let waker = Waker::new(poll.registry(), poll_thread::WAKER)?;
         let mut shared = PeerShared::new(options, core, metrics, storage, waker);
+        shared.first_membership = ensemble.zab.ensemble.version();
         shared.auth = features.peer_auth.clone();
         features.topology.configure_peers(&mut shared);
         let shared = Arc::new(shared);

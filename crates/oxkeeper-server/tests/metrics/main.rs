@@ -33,6 +33,7 @@ const MOVED_ELSEWHERE: &[(&str, &str)] = &[
     ("../oxkeeper/tests/full_disks.rs", "oxkeeper_disk_full oxkeeper_disk_free_bytes"),
     ("../oxkeeper/tests/mistakes.rs", "oxkeeper_history_info oxkeeper_foreign_messages_total"),
     ("../oxkeeper/tests/mistakes.rs", "oxkeeper_divergences_total oxkeeper_replaced_copies_total"),
+    ("../oxkeeper/tests/routines.rs", "oxkeeper_possible_losses_total"),
     ("../oxkeeper/tests/local_sessions.rs", "local_sessions"),
     ("../oxkeeper/tests/scripted_leaders.rs", "digest_mismatches_count"),
     ("../../tests/admin/test_transfer.py", "oxkeeper_leader_transfers_total"),

@@ -275,8 +275,10 @@ impl Checks {
             Packet::Ack { zxid } => durable.log < *zxid,
             Packet::LeaderInfo { epoch, .. } => durable.accepted < *epoch,
             Packet::AckEpoch(ack) => {
+                // A supporter that disowns its history claims nothing about its disk. PrimaryIntegrity judges its leader.
+                let is_disowned = (ack.current_epoch, ack.kept) == (Some(Epoch(0)), Some(Zxid::ZERO));
                 running.offered.is_some_and(|epoch| durable.accepted < epoch)
-                    || ack.current_epoch.is_some_and(|epoch| epoch != durable.current)
+                    || ack.current_epoch.is_some_and(|epoch| epoch != durable.current && !is_disowned)
             }
             _ => false,
         };

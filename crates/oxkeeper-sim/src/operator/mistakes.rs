@@ -6,18 +6,21 @@ use crate::random::Random;
 use crate::settings;
 use crate::trace::Actor;
 use crate::world::World;
+use oxkeeper_proto::txn::{Txn, TxnEntry, TxnHeader};
 use oxkeeper_storage::epoch_file::write_epoch;
 use oxkeeper_storage::fault_disk::FaultDisk;
 use oxkeeper_storage::names::{ACCEPTED_EPOCH, CURRENT_EPOCH, LAST_SYNCED};
 use oxkeeper_storage::recovery::accept_loss::{accept_loss_after, last_recoverable};
+use oxkeeper_storage::recovery::degraded::lacks_logs;
 use oxkeeper_storage::recovery::identity::{self, HISTORY_FILE};
 use oxkeeper_storage::recovery::replaced::move_all;
+use oxkeeper_storage::recovery::resolve::Decision;
 use oxkeeper_storage::snapshot::{SnapshotOptions, write_frozen};
 use oxkeeper_storage::{Disk, OverlayDisk, RecoverOptions, recover};
 use oxkeeper_tree::Tree;
 use oxkeeper_types::ensemble::Ensemble;
 use oxkeeper_types::history::{HistoryId, Position};
-use oxkeeper_types::{Epoch, Zxid};
+use oxkeeper_types::{Epoch, OpCode, SessionId, Zxid, acl::open_acl};
 use std::path::Path;
 use std::sync::Arc;
 
@@ -74,13 +77,30 @@ fn put(disk: &FaultDisk, path: &Path, bytes: &[u8]) {
 }
 
 /// Makes the files of `to` that `is_chosen` equal to those of `from`.
-fn mirror(from: &FaultDisk, to: &FaultDisk, is_chosen: impl Fn(&Path) -> bool) {
+pub(super) fn mirror(from: &FaultDisk, to: &FaultDisk, is_chosen: impl Fn(&Path) -> bool) {
     to.files().into_keys().filter(|path| is_chosen(path)).for_each(|path| to.lose(&path));
     from.files().iter().filter(|(path, _)| is_chosen(path)).for_each(|(path, bytes)| put(to, path, bytes));
 }
 
+pub(super) fn is_visible(path: &Path) -> bool {
+    !path.to_string_lossy().contains("/.")
+}
+
+/// Another ensemble's tree. It has a node unless `time` is 0.
+pub(super) fn foreign_tree(last: Zxid, time: i64) -> Tree {
+    let mut tree = Tree::new(settings::tree_options());
+    if time != 0 {
+        let header = TxnHeader { session: SessionId(1), cxid: 0, zxid: Zxid::new(last.epoch(), 2), time };
+        let (path, acl) = ("/foreign".to_owned(), open_acl());
+        let txn = Txn::Create { op: OpCode::Create, path, data: None, acl, ephemeral: false, parent_cversion: -1 };
+        tree.replay(&TxnEntry { header, txn, digest: None });
+    }
+    tree.set_last_processed(last);
+    tree
+}
+
 /// A new volume with this tree as its only snapshot.
-fn install(host: &mut Host, tree: &mut Tree, id: Option<HistoryId>) {
+pub(super) fn install(host: &mut Host, tree: &mut Tree, id: Option<HistoryId>) {
     host.replace_disk(FaultDisk::new());
     let (disk, dir) = (&host.disk, &host.dirs.snapshots);
     let origin = Position { zxid: tree.last_processed(), digest: tree.digest() };
@@ -106,7 +126,7 @@ impl World {
     pub(super) fn make_mistake(&mut self, subset: &[usize], is_mild: bool, r: &mut Random) {
         let mut mistake = if is_mild || r.chance(30) { *r.pick(&MILD) } else { *r.pick(&AMBIGUOUS) };
         let mut touched = self.operator().touched.clone();
-        if !matches!(mistake, Mistake::Stop | Mistake::Unmount) {
+        if mistake != Mistake::Stop {
             touched.extend(subset);
         }
         if is_mild && 2 * touched.len() >= self.options.voters {
@@ -123,22 +143,20 @@ impl World {
                 Mistake::Stop => {}
                 Mistake::Wipe => self.hosts[h].replace_disk(FaultDisk::new()),
                 Mistake::ForeignVolume { has_identity } => {
-                    let mut tree = Tree::new(settings::tree_options());
-                    tree.set_last_processed(foreign_zxid);
+                    let mut tree = foreign_tree(foreign_zxid, foreign_zxid.epoch().0 % 4);
                     install(&mut self.hosts[h], &mut tree, has_identity.then_some(foreign_id));
                 }
                 Mistake::Restore => {
                     let source = if r.chance(70) { subset[0] } else { h };
                     self.restore(h, source, r);
                 }
-                Mistake::Unmount => self.start_unmounted(h),
+                Mistake::Unmount => self.start_unmounted(h, r),
                 Mistake::Swap => {
                     let (own, first) = (self.hosts[h].disk.clone(), self.hosts[subset[0]].disk.clone());
                     (self.hosts[h].disk, self.hosts[subset[0]].disk) = (first, own);
                 }
                 Mistake::RollBack { with_hidden_files } => {
                     let Some(backup) = self.draw_backup(h, r) else { continue };
-                    let is_visible = |path: &Path| !path.to_string_lossy().contains("/.");
                     mirror(&backup, &self.hosts[h].disk, |path| with_hidden_files || is_visible(path));
                 }
                 Mistake::Standalone { by_zookeeper } => self.run_standalone(h, by_zookeeper, r),
@@ -162,7 +180,7 @@ impl World {
         self.forget_removed_writes();
     }
 
-    fn configure(&mut self, h: usize, members: Ensemble) {
+    pub(super) fn configure(&mut self, h: usize, members: Ensemble) {
         (self.hosts[h].list, self.hosts[h].settings) = (members, None);
     }
 
@@ -193,7 +211,7 @@ impl World {
         self.run_until(self.now + SETTLE_US / 2);
     }
 
-    fn start_unmounted(&mut self, h: usize) {
+    fn start_unmounted(&mut self, h: usize, r: &mut Random) {
         let Host { disk, dirs, .. } = &self.hosts[h];
         let (volume, logs) = (disk.copy(), dirs.logs.clone());
         let is_paired =
@@ -202,15 +220,25 @@ impl World {
             return;
         }
         mirror(&FaultDisk::new(), disk, |path| path.starts_with(&logs));
-        let before = disk.files();
         self.run_for_a_while(h);
-        if !self.operator().failed_starts.contains(&h) || self.hosts[h].disk.files() != before {
-            self.check.fail("FailedStart", format!("server {} started or changed files without its dataLogDir", h + 1));
+        self.shut_down(h, r);
+        let Host { disk, dirs, .. } = &self.hosts[h];
+        let is_refused = self.operator.as_ref().is_some_and(|operator| operator.failed_starts.contains(&h));
+        if !is_refused && !lacks_logs(disk, dirs) {
+            // A leader has begun to repair it, so the volume stays away.
+            return;
+        }
+        let is_snapshot =
+            |path: &Path| path.parent() == Some(&dirs.snapshots) && path.to_string_lossy().contains("/snapshot.");
+        let snapshots =
+            |disk: &FaultDisk| Vec::from_iter(disk.files().into_iter().filter(|(path, _)| is_snapshot(path)));
+        if snapshots(disk) != snapshots(&volume) {
+            self.check.fail("FailedStart", format!("server {} changed its snapshots without its dataLogDir", h + 1));
         }
         mirror(&volume, &self.hosts[h].disk, |path| path.starts_with(&logs));
     }
 
-    fn run_standalone(&mut self, h: usize, by_zookeeper: bool, r: &mut Random) {
+    pub(super) fn run_standalone(&mut self, h: usize, by_zookeeper: bool, r: &mut Random) {
         let (members, before) = (self.hosts[h].list.clone(), self.hosts[h].disk.copy());
         self.configure(h, Ensemble::of_majority(members.member(self.hosts[h].id).cloned(), Zxid::ZERO));
         self.run_for_a_while(h);
@@ -225,7 +253,7 @@ impl World {
     /// Keeps one server's data, and gives up the others' where they do not join by themselves.
     pub(super) fn repair_as_documented(&mut self, r: &mut Random) {
         let everyone: Vec<usize> = (0..self.hosts.len()).collect();
-        let keeper = r.index(self.options.voters);
+        let (keeper, resolves) = (r.index(self.options.voters), r.chance(70));
         for is_forced in [false, true] {
             everyone.iter().for_each(|h| self.shut_down(*h, r));
             let has_data = |h: &usize| {
@@ -237,17 +265,22 @@ impl World {
                 self.configure(h, self.options.ensemble());
                 let (disk, dirs, options) =
                     (self.hosts[h].disk.clone(), self.hosts[h].dirs.clone(), self.recover_options(h));
-                if is_forced && Some(h) != keeper {
-                    move_all(&disk, &dirs).expect("the disk is healthy");
-                } else if is_forced {
+                if is_forced && Some(h) == keeper {
                     let last = last_recoverable(Arc::new(disk.clone()), &dirs, &options).expect("it has data");
-                    accept_loss_after(Arc::new(disk), &dirs, &options, last).expect("it is the last recoverable zxid");
+                    if resolves {
+                        Decision::Keep(last).apply(Arc::new(disk), &dirs, &options).expect("it is the last zxid");
+                    } else {
+                        accept_loss_after(Arc::new(disk), &dirs, &options, last).expect("it is the last zxid");
+                    }
+                } else if is_forced && !resolves {
+                    move_all(&disk, &dirs).expect("the disk is healthy");
                 }
             }
-            self.trace
-                .note(self.now, Actor::World, "repair", &[], || format!("forced: {is_forced}, keeping {keeper:?}"));
+            self.trace.note(self.now, Actor::World, "repair", &[], || {
+                format!("forced: {is_forced}, keeping {keeper:?}, by resolve: {resolves}")
+            });
             self.operator().is_ambiguous |= is_forced;
-            if self.start_all(keeper.filter(|_| is_forced), r) || !self.check_operator_rules() {
+            if self.start_all(keeper.filter(|_| is_forced), is_forced && resolves, r) || !self.check_operator_rules() {
                 self.check_operator_rules();
                 return;
             }
@@ -256,21 +289,28 @@ impl World {
         self.check.fail("Repairable", format!("not all servers serve after the repair: {modes:?}"));
     }
 
-    /// Starts `first` and then one server after the other, and accepts the loss on those that ask for it. Returns whether
-    /// all serve in the end.
-    fn start_all(&mut self, first: Option<usize>, r: &mut Random) -> bool {
-        for h in first.into_iter().chain((0..self.hosts.len()).filter(|h| Some(*h) != first)) {
-            self.run_for_a_while(h);
-            let (disk, dirs) = (self.hosts[h].disk.clone(), self.hosts[h].dirs.clone());
-            let has_leader = self.hosts.iter().any(|host| {
-                host.running.as_ref().is_some_and(|running| running.mode == oxkeeper_replica::output::Mode::Leader)
-            });
-            if first.is_some() && !has_leader && !identity::has_data(&disk, &dirs).unwrap_or(true) {
-                self.shut_down(h, r);
-                let _ = accept_loss_after(Arc::new(disk), &dirs, &self.recover_options(h), Zxid::ZERO);
-                self.run_for_a_while(h);
+    /// Starts `first` and then one server after the other. With `discards`, those that stay out give up their data.
+    /// Returns whether all serve in the end.
+    fn start_all(&mut self, first: Option<usize>, discards: bool, r: &mut Random) -> bool {
+        let order: Vec<usize> = first.into_iter().chain((0..self.hosts.len()).filter(|h| Some(*h) != first)).collect();
+        order.iter().for_each(|h| self.run_for_a_while(*h));
+        if discards {
+            self.run_until(self.now + SETTLE_US);
+            if first.is_some_and(|first| !self.has_role(first)) {
+                return false;
+            }
+            for h in order {
+                if !self.has_role(h) {
+                    self.shut_down(h, r);
+                    move_all(&self.hosts[h].disk, &self.hosts[h].dirs).expect("the disk is healthy");
+                    self.run_for_a_while(h);
+                }
             }
         }
+        self.all_serve_soon()
+    }
+
+    pub(super) fn all_serve_soon(&mut self) -> bool {
         let limit = self.now + 75_000_000;
         let all_serve = |world: &World| (0..world.hosts.len()).all(|h| world.has_role(h));
         while !all_serve(self) && self.now < limit && self.run_until(self.now + SETTLE_US) {}

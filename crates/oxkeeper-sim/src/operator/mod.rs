@@ -8,10 +8,12 @@
 //! | WriteOnDisk | Every acknowledged write is on some disk, unless the operator removed all its copies |
 //! | ServingAgree | A leader and the servers that serve with it have the same digest at the same zxid |
 //! | MinorityHarmless | While only a minority has had its data replaced, the others serve every write that they acknowledged |
-//! | FailedStart | A server without its `dataLogDir` does not start, and changes no file |
-//! | Repairable | After `rejoin` and `--accept-data-loss-after`, all servers serve again |
+//! | FailedStart | A server without its `dataLogDir` changes no snapshot, unless a leader repairs it |
+//! | Unattended | After a routine, all servers serve without a manual step |
+//! | Repairable | After `resolve`, or `rejoin` and `--accept-data-loss-after`, all servers serve again |
 
 mod mistakes;
+mod routines;
 mod rules;
 mod writer;
 
@@ -61,12 +63,19 @@ fn is_eligible(options: &RunOptions) -> bool {
 impl World {
     pub(crate) fn operate(&mut self) {
         let r = &mut Random::new(self.options.seed, "operator");
-        if self.check.violation.is_some() || !is_eligible(&self.options) || !r.chance(PERCENT) {
+        if self.check.violation.is_some()
+            || !is_eligible(&self.options)
+            || !(r.chance(PERCENT) || self.options.always_operates)
+        {
             return;
         }
         self.trace.note(self.now, Actor::World, "operator", &[], String::new);
         (0..self.clients.len()).for_each(|c| self.client_vanishes(c, true));
         self.operator = Some(Operator::default());
+        let routines = &mut Random::new(self.options.seed, "operator's routines");
+        if !(0..routines.below(3)).all(|_| self.perform_routine(routines)) {
+            return;
+        }
         // Half of the runs have only mistakes after which the majority must carry on.
         let is_mild = r.chance(50);
         let opening = &mut Random::new(self.options.seed, "operator's opening");

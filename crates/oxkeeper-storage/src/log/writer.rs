@@ -16,6 +16,7 @@ use crate::disk::{BLOCK_BYTES, Disk, DiskFile};
 use crate::error::{StorageError, StorageResult};
 use crate::last_synced::{BYTES_BETWEEN, LastSynced};
 use crate::names::Dirs;
+use crate::recovery::anchor::Anchor;
 use oxkeeper_types::Zxid;
 use oxkeeper_types::limits::RECORD_BYTES_MAX;
 use std::io;
@@ -100,6 +101,8 @@ pub struct LogWriter {
     pub(crate) is_evidence: bool,
     /// The value of [`LogWriter::bytes_appended`] at the last periodic update of `.lastSynced`.
     noted_at: u64,
+    /// The last file that was started, until [`crate::Persister::take_anchor`].
+    pub(crate) anchor: Option<Anchor>,
 }
 
 struct Current {
@@ -133,6 +136,7 @@ impl LogWriter {
             noted: None,
             is_evidence: false,
             noted_at: 0,
+            anchor: None,
         }
     }
     pub fn set_observer(&mut self, observer: Box<dyn SyncObserver>) {
@@ -172,6 +176,7 @@ impl LogWriter {
         assert_eq!(format::body_zxid(body), zxid, "the body has a different zxid");
         if self.current.is_none() {
             self.start_file(zxid)?;
+            self.anchor = Some(Anchor::of_first_transaction(zxid, body));
         }
         self.buffer.append(format::record_bytes(body.len()), |out| format::write_record(out, body));
         self.last = zxid;

@@ -168,6 +168,11 @@ pub fn has_hole(disk: &dyn Disk, dirs: &Dirs) -> bool {
     Marker::load(disk, dirs).is_some_and(|mark| mark.kind == Kind::Gap)
 }
 
+/// Whether the member is degraded because its `dataLogDir` is empty.
+pub fn lacks_logs(disk: &dyn Disk, dirs: &Dirs) -> bool {
+    Marker::load(disk, dirs).is_some_and(|mark| mark.kind == Kind::NoLogs)
+}
+
 /// Called when a leader's history starts to replace the files. The member then stays degraded until that completes.
 pub(crate) fn on_replacement(disk: &dyn Disk, dirs: &Dirs) -> StorageResult<()> {
     match reason(disk, dirs) {

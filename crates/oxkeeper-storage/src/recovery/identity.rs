@@ -3,11 +3,12 @@
 //! A separate `dataLogDir` gets a `.dataDir` file, by which the two directories recognise each other.
 
 use crate::disk::{Disk, read_all};
-use crate::epoch_file::replace_file;
+use crate::epoch_file::{read_epoch, replace_file};
 use crate::error::{StorageError, StorageResult};
 use crate::last_synced::LastSynced;
-use crate::names::{Dirs, list_logs, list_snapshots};
+use crate::names::{CURRENT_EPOCH, Dirs, list_logs, list_snapshots};
 use crate::recover::{Epochs, Recovered};
+use crate::recovery::anchor::Anchor;
 use crate::recovery::degraded::is_bad_medium;
 use oxkeeper_types::history::{HistoryId, Identity, Position, TERMS_MAX, Term, TermKind};
 use oxkeeper_types::{Epoch, ServerId, Zxid};
@@ -26,6 +27,10 @@ pub const PAIRING_FILE: &str = ".dataDir";
 pub struct HistoryRecord {
     /// 0 until a server has started here.
     pub directory: u64,
+    /// The member that used the directory. A copy that runs under another ID is another directory.
+    pub server: Option<ServerId>,
+    /// The rest is void if the files do not match this. `None` while they are being replaced, and from release 0.1.1.
+    pub anchor: Option<Anchor>,
     pub identity: Option<Identity>,
     /// Stored ahead of each `currentEpoch`. A higher one in that file was written by another program, or copied in.
     pub epoch: Epoch,
@@ -36,7 +41,7 @@ pub struct HistoryRecord {
     /// The operator has decided that this history wins. It lasts until the member serves, or meets a quorum that does.
     pub is_chosen: bool,
     pub has_log_dir: bool,
-    /// The voters of the last leader that this member served with.
+    /// Only release 0.1.1 uses this: the voters of the last leader that it served with.
     pub voters: BTreeSet<ServerId>,
     /// Each peer's directory, or 0 if it ran ZooKeeper or an older release.
     pub peers: BTreeMap<ServerId, u64>,
@@ -62,13 +67,22 @@ impl HistoryRecord {
         terms.drain(..terms.len().saturating_sub(TERMS_MAX));
     }
 
-    /// After a later `currentEpoch`, ZooKeeper has run here or other files were copied in. The identity is then only a suggestion.
+    /// Like [`HistoryRecord::load`], but without what the data files contradict.
+    pub fn load_matching(disk: &dyn Disk, dirs: &Dirs) -> StorageResult<Option<HistoryRecord>> {
+        let Some(record) = HistoryRecord::load(disk, &dirs.snapshots)? else { return Ok(None) };
+        let holds = record.anchor.map_or(Ok(true), |anchor| anchor.holds(disk, dirs))?;
+        Ok(Some(if holds { record } else { record.void() }))
+    }
+
+    /// After a later `currentEpoch`, ZooKeeper has run here or other files were copied in.
     fn in_epoch(self, current: Epoch) -> HistoryRecord {
-        if current <= self.epoch {
-            return self;
-        }
+        if current <= self.epoch { self } else { HistoryRecord { epoch: current, ..self.void() } }
+    }
+
+    /// The identity remains as a suggestion, so that a backup continues after the whole ensemble was rolled back.
+    fn void(self) -> HistoryRecord {
         let identity = self.identity.map(|identity| Identity { confirmed: false, ..identity });
-        HistoryRecord { identity, epoch: current, ..HistoryRecord::default() }
+        HistoryRecord { identity, ..HistoryRecord::default() }
     }
 
     pub(super) fn pairing(&self) -> String {
@@ -84,6 +98,11 @@ impl HistoryRecord {
             format!("history={id}\norigin={:x}:{:x}\nconfirmed={confirmed}\n", origin.zxid.0, origin.digest)
         });
         text.extend(self.unverified_after.map(|after| format!("unverified={:x}\n", after.0)));
+        text.extend(self.server.map(|server| format!("server={:x}\n", server.0)));
+        text.extend(self.anchor.map(|Anchor { zxid, checksum }| match checksum {
+            Some(checksum) => format!("log={:x}:{checksum:x}\n", zxid.0),
+            None => format!("snapshot={:x}\n", zxid.0),
+        }));
         text.extend(self.is_chosen.then_some("chosen=true\n"));
         text += &format!(
             "directory={directory:x}\nepoch={:x}\ncommitted={:x}\ntrusted={is_trusted}\nlogDir={has_log_dir}\n\
@@ -114,8 +133,12 @@ impl HistoryRecord {
             Some(Term { epoch: Epoch(epoch), token: token as u64, after: Zxid(after), kind })
         };
         let peer = |item| numbers(item).map(|[id, directory]| (ServerId(id), directory as u64));
+        let log = value(text, "log").and_then(numbers).map(|[zxid, checksum]| (zxid, Some(checksum as u32)));
+        let anchor = log.or(number("snapshot").map(|zxid| (zxid, None)));
         Some(HistoryRecord {
             directory: number("directory")? as u64,
+            server: number("server").map(ServerId),
+            anchor: anchor.map(|(zxid, checksum)| Anchor { zxid: Zxid(zxid), checksum }),
             identity: identity(),
             epoch: Epoch(number("epoch")?),
             committed: Zxid(number("committed")?),
@@ -223,10 +246,11 @@ pub fn reconcile(
 pub fn note_unlisted_logs(disk: &dyn Disk, dirs: &Dirs, record: &mut HistoryRecord) -> StorageResult<()> {
     let Some(term) = record.terms.last() else { return Ok(()) };
     let synced = LastSynced::load(disk, dirs)?;
-    let is_unlisted = |first: Zxid| match &synced {
-        Some(synced) => first > synced.last && !synced.logs.contains(&first),
-        // A member that every quorum needs keeps no such list.
-        None => term.kind != TermKind::Standalone && first > term.after,
+    let is_unlisted = |first: Zxid| match (&synced, record.anchor) {
+        (Some(synced), _) => first > synced.last && !synced.logs.contains(&first),
+        // A member that every quorum needs keeps no such list, nor does one with `forceSync=no`.
+        (None, Some(anchor)) => term.kind != TermKind::Standalone && first > anchor.zxid,
+        (None, None) => term.kind != TermKind::Standalone && first > term.after,
     };
     let unlisted = list_logs(disk, &dirs.logs)?.into_iter().find(|log| is_unlisted(log.first));
     record.unverified_after = record.unverified_after.or(unlisted.map(|log| Zxid(log.first.0 - 1)));
@@ -234,21 +258,22 @@ pub fn note_unlisted_logs(disk: &dyn Disk, dirs: &Dirs, record: &mut HistoryReco
 }
 
 pub(crate) fn is_trusted(disk: &dyn Disk, dirs: &Dirs) -> StorageResult<bool> {
-    Ok(HistoryRecord::load(disk, &dirs.snapshots)?.is_some_and(|record| record.is_trusted))
+    Ok(HistoryRecord::load_matching(disk, dirs)?.is_some_and(|record| record.is_trusted))
 }
 
 /// Records that the operator has accepted the files as they are, and that other members may have lost theirs.
 pub(crate) fn accept(disk: &dyn Disk, dirs: &Dirs, epochs: Option<Epochs>) -> StorageResult<()> {
-    let stored = HistoryRecord::load(disk, &dirs.snapshots)?.unwrap_or_default();
+    let stored = HistoryRecord::load_matching(disk, dirs)?.unwrap_or_default();
     let stored = stored.in_epoch(epochs.map_or(Epoch(0), |epochs| epochs.current));
     let stored =
         if has_data(disk, dirs)? { stored } else { HistoryRecord { epoch: stored.epoch, ..Default::default() } };
-    let record = HistoryRecord { is_trusted: true, has_log_dir: !dirs.are_one(), peers: BTreeMap::new(), ..stored };
-    record.store(disk, dirs)
+    let (anchor, has_log_dir, peers) = (Anchor::of_files(disk, dirs)?, !dirs.are_one(), BTreeMap::new());
+    HistoryRecord { is_trusted: true, server: None, anchor, has_log_dir, peers, ..stored }.store(disk, dirs)
 }
 
 /// Records that the other members are to adopt these files, which must have been accepted.
 pub(crate) fn choose(disk: &dyn Disk, dirs: &Dirs) -> StorageResult<()> {
-    let stored = HistoryRecord::load(disk, &dirs.snapshots)?.unwrap_or_default();
+    let stored = HistoryRecord::load_matching(disk, dirs)?.unwrap_or_default();
+    let stored = stored.in_epoch(read_epoch(disk, &dirs.snapshots, CURRENT_EPOCH)?.unwrap_or_default());
     HistoryRecord { is_chosen: true, is_trusted: true, ..stored }.store(disk, dirs)
 }

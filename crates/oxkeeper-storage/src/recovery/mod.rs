@@ -1,11 +1,11 @@
 //! Data that is lost, replaced, or belongs to another history.
 //!
-//! [`decision`] holds the table of what a server does, given its files and its peers' reports. The other modules collect
-//! the evidence and carry out the result:
+//! `oxkeeper_replica::admission` decides which history wins. These modules collect the evidence and carry out the result:
 //!
 //! | Module | Job |
 //! |---|---|
 //! | [`identity`] | The `.history` file: which history this directory holds |
+//! | [`anchor`] | Binds that file to the data |
 //! | [`degraded`] | Starts a member that has lost synced data, without a vote |
 //! | [`gap`] | Refills a gap in the log from a peer |
 //! | [`rollback`] | Lets members vote again after all were restored from a copy |
@@ -15,7 +15,7 @@
 //! | [`resolve`] | Keeps or discards a history on the operator's command, also on a running server |
 
 pub mod accept_loss;
-pub mod decision;
+pub mod anchor;
 pub mod degraded;
 pub mod gap;
 pub mod identity;
@@ -25,3 +25,7 @@ pub mod replaced;
 pub mod resolve;
 pub mod restore;
 pub mod rollback;
+
+#[doc(hidden)]
+#[allow(deprecated)]
+pub use crate::legacy::decision;

@@ -1,8 +1,8 @@
 //! Rolled-back members: their files are consistent, but older than what the member had synced.
 //!
 //! On one member that is data loss, and the member must not vote. On all of them it is a restore from a backup, and the
-//! ensemble must serve. The files look the same in both cases, so the voters exchange their [`DataState`] and
-//! [`should_resume`] decides. The decision is stored in a marker file, and the next recovery applies it.
+//! ensemble must serve. The files look the same in both cases, so `oxkeeper_replica::admission` decides
+//! from the statuses of all voters. The decision is stored in a marker file, and the next recovery applies it.
 
 use crate::disk::{Disk, read_all};
 use crate::epoch_file::replace_file;
@@ -16,7 +16,20 @@ use std::io::ErrorKind;
 /// Exists from the decision until the member has synchronised with a leader.
 const MARKER: &str = ".restored";
 
-pub use super::decision::{DataState, should_resume};
+#[doc(hidden)]
+#[allow(deprecated)]
+pub use crate::legacy::decision::should_resume;
+
+/// What recovery found on a member.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum DataState {
+    /// Intact or corrupt. Either may hold transactions that resuming would discard.
+    NotRolledBack,
+    /// Consistent up to this zxid, and not voting.
+    RolledBack(Zxid),
+    /// Voting, but with nothing that contradicts a restore: it has already resumed, or it has no transaction log.
+    Resumed,
+}
 
 /// Lets the next recovery accept files that end at `last`.
 pub fn approve(disk: &dyn Disk, dirs: &Dirs, last: Zxid) -> StorageResult<()> {

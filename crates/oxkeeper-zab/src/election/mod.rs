@@ -137,6 +137,11 @@ impl Election {
         self.start_round(now, Vote::ABSTAIN, out);
     }
 
+    /// As [`Election::look`], for a server whose vote counts but which must not be elected.
+    pub(crate) fn look_as_supporter(&mut self, now: Millis, out: &mut Vec<Output>) {
+        self.start_round(now, Vote::NOBODY, out);
+    }
+
     /// Sets the candidates to ignore, see [`crate::failed_leaders`].
     pub(crate) fn exclude(&mut self, candidates: BTreeSet<ServerId>) {
         self.excluded = candidates;
@@ -199,6 +204,8 @@ impl Election {
             }
             Phase::Looking(looking) => {
                 looking.repeat.heard(now);
+                // The sender may know this server from before it lost its data or its candidacy.
+                let declines = n.leader == self.electorate.me() && looking.own.leader != n.leader;
                 let votes_never = n.state == PeerState::Looking && n.zxid == Zxid::NONE;
                 if votes_never {
                     looking.patience.heard(from);
@@ -215,7 +222,7 @@ impl Election {
                 if !self.electorate.is_voter(n.leader) {
                     return None;
                 }
-                if self.excluded.contains(&n.leader) {
+                if declines || self.excluded.contains(&n.leader) {
                     return self.withdraw_vote(now, from);
                 }
                 match n.state {
@@ -362,7 +369,9 @@ impl Election {
 impl Election {
     fn start_round(&mut self, now: Millis, own: Vote, out: &mut Vec<Output>) {
         let initial = if self.electorate.i_vote() { own } else { Vote::NOBODY };
-        self.round = self.round.checked_add(1).expect("a later round than ROUND_MAX is ignored");
+        // No server joins the round of a supporter's empty vote, but all respond to one from an earlier round.
+        let next = self.round.checked_add(1).expect("a later round than ROUND_MAX is ignored");
+        self.round = if own == Vote::NOBODY { 0 } else { next };
         self.phase = Phase::Looking(Looking {
             own,
             initial,
@@ -383,7 +392,7 @@ impl Election {
         looking.proposal = vote;
         looking.patience.stop();
         // A server with an untrusted database (EL036) and an observer (EL035) do not count their own vote.
-        if looking.initial.zxid != Zxid::NONE && self.electorate.is_voter(self.electorate.me()) {
+        if vote != Vote::ABSTAIN && vote != Vote::NOBODY && self.electorate.is_voter(self.electorate.me()) {
             looking.in_round.cast(self.electorate.me(), Ballot::looking(vote, self.round));
         }
         self.notify_all(out);
@@ -439,10 +448,6 @@ impl Election {
         let Phase::Looking(looking) = &mut self.phase else { unreachable!("only called while looking") };
         if n.round == self.round {
             looking.patience.heard(from);
-        }
-        if looking.initial.zxid == Zxid::NONE && n.leader == self.electorate.me() {
-            // The sender follows this server from before its data loss.
-            return None;
         }
         let Looking { in_round, settled, .. } = looking;
         let found = late_joiner::on_settled(&self.electorate, self.round, in_round, settled, from, n)?;

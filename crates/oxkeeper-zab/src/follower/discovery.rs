@@ -68,10 +68,7 @@ impl Discovery {
             return Err(Misbehaved::EpochNearEnd { accepted, got: epoch });
         }
         let is_new = epoch > accepted;
-        self.response = Some(Response {
-            epoch,
-            current_epoch: Some(core.epochs.current()).filter(|_| is_new && !core.health.is_degraded()),
-        });
+        self.response = Some(Response { epoch, current_epoch: core.claimed_epoch().filter(|_| is_new) });
         if is_new {
             core.store_accepted_epoch(epoch, out);
         }

@@ -66,7 +66,7 @@ fn a_restored_minority_does_not_vote_and_is_repaired() {
     let mut trio = with_backup("restore-one");
     sh(&trio.data(1), RESTORE);
     (1..=2).for_each(|id| trio.start_again(id));
-    eventually("server 1 has polled", || trio.log(1).contains("server 2 was not rolled back"));
+    eventually("server 1 waits", || trio.log(1).contains("server 3 may hold more"));
     assert_eq!((trio.mode(1), trio.mode(2)), (None, None));
     serve(&mut trio, &[3], "/c", &["/a", "/b", "/c"]);
 }
@@ -78,14 +78,9 @@ fn with_a_voter_missing_the_logged_command_completes_the_restore() {
         sh(&trio.data(id), RESTORE);
         trio.start_again(id);
     }
-    eventually("both wait", || (1..=2).all(|id| trio.log(id).contains("no response from server 3")));
+    eventually("both wait", || (1..=2).all(|id| trio.log(id).contains("server 3 may hold more")));
     assert_eq!((trio.mode(1), trio.mode(2)), (None, None));
-    trio.stop();
-    for id in 1..=2 {
-        let log = trio.log(id);
-        sh(trio.dir(), log.split('`').find(|text| text.starts_with("oxkeeper verify --accept")).unwrap());
-        trio.start_again(id);
-    }
+    sh(trio.dir(), trio.log(2).rsplit('`').find(|text| text.starts_with("oxkeeper resolve --keep")).unwrap());
     trio.wait_for_leader(2);
     serve(&mut trio, &[3], "/c", &["/a", "/c"]);
 }

@@ -89,20 +89,23 @@ pub(super) const METRICS: &[Metric] = &[
     metric(
         "oxkeeper_disk_full",
         "1 while this server has no disk space for more data.",
-        Gauge(|s| s.reporter.serving.history.space.is_full().into()),
+        Gauge(|s| s.reporter.core.space.is_full().into()),
     ),
     metric(
         "oxkeeper_disk_free_bytes",
         "Free space on the volume of dataDir or dataLogDir, without the server's reserve.",
         GaugeSet(|s, emit| {
-            lock(&s.reporter.serving.history.space.free).iter().for_each(|(dir, free)| emit(dir, *free as i64))
+            lock(&s.reporter.core.space.free).iter().for_each(|(dir, free)| emit(dir, *free as i64))
         }),
     )
     .by("dir"),
     metric(
         "oxkeeper_degraded",
         "1 while this server has lost data and does not vote.",
-        Gauge(|s| s.snapshot.core.zab.as_ref().is_some_and(|zab| zab.is_wounded).into()),
+        Gauge(|s| {
+            let is_degraded = s.snapshot.core.zab.as_ref().is_some_and(|zab| zab.is_wounded);
+            (is_degraded || history(s).is_doubtful.load(Relaxed)).into()
+        }),
     ),
     metric(
         "oxkeeper_history_info",
@@ -120,6 +123,12 @@ pub(super) const METRICS: &[Metric] = &[
         "oxkeeper_divergences_total",
         "Times that this server's tree was found to differ from its quorum's or its leader's.",
         Counter(|s| history(s).divergences.load(Relaxed)),
+    )
+    .only(Scope::Ensemble),
+    metric(
+        "oxkeeper_possible_losses_total",
+        "Times that this server became the leader although committed writes may have been lost.",
+        Counter(|s| history(s).possible_losses.load(Relaxed)),
     )
     .only(Scope::Ensemble),
     metric(

@@ -176,7 +176,7 @@ impl Service {
     }
 
     fn journal(&self) -> &Journal {
-        &self.storage.history.incidents.journal
+        &self.reporter.core.incidents.journal
     }
 
     /// 0 on a standalone server.

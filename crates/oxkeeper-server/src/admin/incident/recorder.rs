@@ -39,7 +39,7 @@ impl Service {
             self.record_first_baseline();
         }
         let (weak, service): (Weak<dyn QueryService>, _) = (self.this.clone(), self.clone());
-        self.storage.history.incidents.service.get_or_init(|| weak);
+        self.reporter.core.incidents.service.get_or_init(|| weak);
         self.reporter.core.supervisor.spawn("journal", move || service.record()).map(drop)
     }
 

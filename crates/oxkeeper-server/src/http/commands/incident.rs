@@ -35,7 +35,7 @@ pub(in crate::http) async fn call(app: &App, ids: &[Id], name: &str, query: &str
     let (name, query, (sender, result)) = (name.to_owned(), query.to_owned(), oneshot::channel());
     let reporter = &app.backend.reporter;
     let work = move || drop(sender.send(service.run(&caller, &name, &query)));
-    reporter.serving.history.incidents.http_queries.spawn(&reporter.core.supervisor, work);
+    reporter.core.incidents.http_queries.spawn(&reporter.core.supervisor, work);
     let busy =
         || Error(ErrorKind::Unavailable, "too many incident queries are in progress on this server; try again".into());
     result.await.unwrap_or_else(|_| Err(busy())).map_err(|Error(kind, text)| {

@@ -156,7 +156,12 @@ impl<'a> Session<'a> {
                 [] => {}
                 [Notice::Established { session: id, .. }] => {
                     session.id = id;
-                    viewer.server.identify(&session.link, id, &viewer.ids);
+                    viewer.server.identify(
+                        &console.app.backend.reporter.core.incidents,
+                        &session.link,
+                        id,
+                        &viewer.ids,
+                    );
                     return Ok(session);
                 }
                 _ => break,

@@ -6,14 +6,13 @@
 use super::Mesh;
 use super::statuses::with_status;
 use crate::peer::election_link::{ElectionLink, Stage};
-use crate::peer::history_gate::without_vote;
 use crate::peer::shared::PeerShared;
 use oxkeeper_machine::net::Registry;
 use oxkeeper_machine::time::Instant;
 use oxkeeper_proto::election::{Notification, PeerState, next_frame};
 use oxkeeper_proto::frame::Frame;
 use oxkeeper_proto::status;
-use oxkeeper_types::ServerId;
+use oxkeeper_types::{Epoch, ServerId, Zxid};
 
 /// Queues a notification on an open connection, and starts the deadline if it calls for a response.
 pub(super) fn put_notification(shared: &PeerShared, link: &mut ElectionLink, to: ServerId, frame: &[u8]) {
@@ -46,13 +45,14 @@ impl Mesh {
         };
         link.deadline = Some(now + limit / 2);
         let mut probe = Vec::new();
-        if link.reports_status {
+        if let Some(status) = self.shared.server.history.member.status_for(server).filter(|_| link.reports_status) {
             // Unlike a LOOKING notification, this does not suggest that this server has lost its leader.
-            status::write_frame(&self.shared.status_for(server), true, &mut probe);
+            status::write_frame(&status, true, &mut probe);
             link.put(&probe);
         } else {
             // ZooKeeper responds to a LOOKING server from an earlier round in every state (`WorkerReceiver.run`).
-            Notification { round: 0, ..without_vote(vote) }.write_frame(&mut probe);
+            let (leader, zxid, peer_epoch) = (ServerId(i64::MIN), Zxid::NONE, Epoch(i64::MIN));
+            Notification { round: 0, leader, zxid, peer_epoch, ..vote }.write_frame(&mut probe);
             link.put(&with_status(&self.shared, server, &probe));
         }
         self.flush(registry, slot);

@@ -1,0 +1,97 @@
+//! Tells the operator why a server has no leader, and which command would change that.
+
+use super::lineage::{Relation, may_join, rank, relation};
+use super::verdict::{Evidence, Servers, Verdict};
+use oxkeeper_types::history::MemberStatus;
+use oxkeeper_types::{ServerId, Zxid};
+
+pub(super) fn describe(status: &MemberStatus) -> String {
+    let history =
+        status.identity.map_or("a history without an ID".to_owned(), |identity| format!("history {}", identity.id));
+    let content = match status.last_logged {
+        Zxid::NONE => "damaged files".to_owned(),
+        _ if status.is_empty => "no nodes".to_owned(),
+        zxid => format!("zxid {zxid}"),
+    };
+    format!("{history} ({content}, epoch {})", status.current_epoch.0)
+}
+
+fn list(servers: &Servers) -> String {
+    let ids: Vec<_> = servers.iter().map(|id| id.0.to_string()).collect();
+    format!("{} {}", if ids.len() == 1 { "server" } else { "servers" }, ids.join(", "))
+}
+
+/// For a server that is not serving. `None` if it needs no decision.
+pub(super) fn advise(
+    me: ServerId,
+    own: &MemberStatus,
+    evidence: &Evidence,
+    verdict: &Verdict,
+    config: &str,
+) -> Option<Advice> {
+    let statuses = &evidence.statuses;
+    let those = |test: &dyn Fn(&MemberStatus) -> bool| -> Servers {
+        statuses.iter().filter(|(id, status)| **id != me && test(status)).map(|(id, _)| *id).collect()
+    };
+    let both = |id: &ServerId| {
+        format!("server {} has {}, and this server has {}", id.0, describe(statuses[id]), describe(own))
+    };
+    let keep = |last: Zxid| format!("`oxkeeper resolve --keep {last} {config}`");
+    let unchanged = "No data was changed. Check the data volumes and the server lines";
+    let discard =
+        format!("To give up this server's data, run `oxkeeper resolve --discard {config}`, which keeps a copy");
+
+    let working = those(&|status| status.is_serving && !may_join(own, status));
+    let is_idle = verdict.part(me) == oxkeeper_zab::Participation::Abstainer;
+    let forked = those(&|status| is_idle && relation(own, status) == Relation::Forked);
+    if let Some(other) = working.first().filter(|_| (evidence.is_quorum)(&working) || !forked.is_empty()) {
+        let keep = keep(own.last_logged);
+        return Some(Advice::OtherHistory(format!(
+            "{}. A quorum serves the other history, so this server stays out. {unchanged}. {discard}. To serve it \
+             instead, stop the other servers, run {keep} and start them again",
+            both(other)
+        )));
+    }
+    if !is_idle || !those(&|status| status.is_serving).is_empty() {
+        return None;
+    }
+    // It has not restarted by itself.
+    if let Some(best) = verdict.resumes {
+        return Some(Advice::Waiting(format!(
+            "server {} has the most data, but less than it had synced. Check its volumes, or run {} there",
+            best.0,
+            keep(statuses[&best].last_logged)
+        )));
+    }
+    if let Some(other) = forked.first() {
+        return Some(Advice::OtherHistory(format!(
+            "{}. The two have forked. {unchanged}. To serve this server's data, run {}. {discard}",
+            both(other),
+            keep(own.last_logged)
+        )));
+    }
+    if verdict.is_fork {
+        let text = "the other servers hold histories that have forked. Their logs name the commands to choose one";
+        return Some(Advice::Waiting(text.to_owned()));
+    }
+    let readable = statuses.iter().filter(|(_, status)| status.last_logged != Zxid::NONE);
+    let absent = readable.clone().map(|(id, _)| id).chain(evidence.opaque.keys()).copied().collect();
+    let absent = evidence.voters - &absent;
+    let (best, status) = readable.max_by_key(|(_, status)| (!status.is_empty, rank(status)))?;
+    (!verdict.doubtful.is_empty() && !absent.is_empty()).then(|| {
+        Advice::Waiting(format!(
+            "the data of {} was lost or replaced, and {} may hold more than the others. Start or repair what is missing. \
+             If it is lost for good, run {} on server {}",
+            list(&verdict.doubtful),
+            list(&absent),
+            keep(status.last_logged),
+            best.0
+        ))
+    })
+}
+
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(super) enum Advice {
+    OtherHistory(String),
+    Waiting(String),
+}

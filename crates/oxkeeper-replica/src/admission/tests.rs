@@ -1,0 +1,145 @@
+//! What the model does not have: ZooKeeper members, sessions, restores and interrupted learners.
+
+use super::Admission;
+use super::lineage::{Relation, may_join, relation};
+use super::verdict::{Evidence, Servers, Verdict, judge};
+use crate::admission_io::{AdmissionEvent, AdmissionSetup};
+use crate::step::Step;
+use crate::{Effects, Now};
+use oxkeeper_proto::election::{Notification, PeerState};
+use oxkeeper_tree::Tree;
+use oxkeeper_types::ensemble::{Ensemble, MemberRules};
+use oxkeeper_types::history::{HistoryId, Identity, MemberStatus, Position, Term, TermKind};
+use oxkeeper_types::{Epoch, Millis, ServerId, Zxid};
+use oxkeeper_zab::Participation::{self, Abstainer, Candidate, Supporter};
+use oxkeeper_zab::{Durable, Input, Output, RoleChange, Zab, ZabOptions};
+
+fn zxid(epoch: i64, counter: u32) -> Zxid {
+    Zxid::new(Epoch(epoch), counter)
+}
+
+/// Server `number` of the ensemble 7, in its first term.
+fn member(number: u64, last: Zxid) -> MemberStatus {
+    let mut status = MemberStatus::new(number, Position { zxid: last, digest: last.0 as u64 });
+    let origin = Position { zxid: Zxid::ZERO, digest: 1 };
+    status.identity = Some(Identity { id: HistoryId::new(7), origin, confirmed: true });
+    status.directories = (1..=5).map(|id| (ServerId(id), id as u64)).collect();
+    (status.is_empty, status.is_trusted, status.current_epoch) = (false, true, Epoch(1));
+    status.terms = vec![Term { epoch: Epoch(1), token: 1, after: Zxid::ZERO, kind: TermKind::Restart }];
+    status
+}
+
+fn in_term(mut status: MemberStatus, epoch: i64, after: Zxid, kind: TermKind) -> MemberStatus {
+    status.terms.push(Term { epoch: Epoch(epoch), token: 100 * status.directory + epoch as u64, after, kind });
+    status.current_epoch = Epoch(epoch);
+    status
+}
+
+/// The statuses and the ZooKeeper members' epochs are those of servers 1, 2 and so on.
+fn judged(voters: usize, statuses: &[MemberStatus], zookeepers: &[i64]) -> (Vec<Participation>, Verdict) {
+    let ids = || (1..).map(ServerId);
+    let verdict = judge(&Evidence {
+        voters: &ids().take(voters).collect(),
+        is_quorum: &|servers: &Servers| 2 * servers.len() > voters,
+        statuses: ids().zip(statuses).collect(),
+        opaque: ids().skip(statuses.len()).zip(zookeepers.iter().copied().map(Epoch)).collect(),
+    });
+    (ids().take(statuses.len() + zookeepers.len()).map(|id| verdict.part(id)).collect(), verdict)
+}
+
+#[test]
+fn old_volumes_with_only_sessions_of_their_own_support_the_survivor() {
+    let survivor = in_term(member(1, zxid(1, 9)), 1, zxid(1, 5), TermKind::Standalone);
+    let mut old = in_term(member(2, zxid(2, 2)), 2, zxid(1, 5), TermKind::Restart);
+    old.last_change = zxid(1, 4);
+    assert_eq!(judged(3, &[survivor.clone(), old.clone()], &[]).0, [Candidate, Supporter]);
+    old.last_change = zxid(2, 1);
+    assert_eq!(judged(3, &[survivor, old], &[]).0, [Abstainer, Abstainer]);
+}
+
+#[test]
+fn a_tail_on_a_quorum_outranks_a_clone_in_a_later_epoch() {
+    let clone = in_term(member(3, zxid(5, 1)), 5, zxid(1, 5), TermKind::Restart);
+    let statuses = [member(1, zxid(1, 9)), member(2, zxid(1, 9)), clone];
+    assert_eq!(judged(3, &statuses, &[]).0, [Candidate, Candidate, Abstainer]);
+    // On one of three it was never committed.
+    assert_eq!(
+        judged(3, &[member(1, zxid(1, 5)), statuses[1].clone(), statuses[2].clone()], &[]).1,
+        Verdict::default()
+    );
+}
+
+#[test]
+fn a_learner_that_was_interrupted_before_it_stored_the_term_has_not_forked() {
+    let interrupted = in_term(member(1, zxid(3, 2)), 2, zxid(1, 5), TermKind::Restart);
+    let leader = in_term(member(2, zxid(3, 4)), 3, zxid(1, 5), TermKind::Failover);
+    assert_eq!(relation(&interrupted, &leader), Relation::Shared);
+    assert_eq!(judged(3, &[member(1, zxid(3, 2)), leader, member(3, zxid(1, 9))], &[]).1, Verdict::default());
+}
+
+#[test]
+fn a_fork_with_a_common_supporter_stops_unless_one_side_has_served() {
+    let side = |number, epoch| in_term(member(number, zxid(epoch, 1)), epoch, zxid(1, 5), TermKind::Restart);
+    let mut statuses = [side(1, 2), side(2, 3), member(3, zxid(1, 5))];
+    let (parts, verdict) = judged(3, &statuses, &[]);
+    assert!(verdict.is_fork && parts == [Abstainer; 3]);
+    statuses[0].has_served = true;
+    assert_eq!(judged(3, &statuses, &[]).0, [Candidate, Abstainer, Candidate]);
+    statuses[1].is_chosen = true;
+    assert_eq!(judged(3, &statuses, &[]).0, [Supporter, Candidate, Supporter]);
+}
+
+#[test]
+fn an_emptied_member_waits_only_for_a_voter_that_may_hold_more() {
+    let empty = MemberStatus::new(9, Position { zxid: Zxid::ZERO, digest: 1 });
+    let statuses = [member(1, zxid(1, 5)), empty, member(3, zxid(1, 5))];
+    assert_eq!(judged(5, &statuses, &[]).0, [Candidate, Abstainer, Candidate]);
+    // Every quorum of four has one of the two.
+    let (parts, verdict) = judged(4, &statuses, &[]);
+    assert!(!verdict.may_lose && parts == [Candidate, Supporter, Candidate]);
+}
+
+#[test]
+fn a_member_that_has_gone_back_to_zookeeper_needs_a_witness_of_its_epoch() {
+    let later = in_term(member(2, zxid(1, 5)), 2, zxid(1, 5), TermKind::Restart);
+    assert_eq!(judged(5, &[member(1, zxid(1, 5)), member(2, zxid(1, 5))], &[2]).0, [Candidate, Candidate, Abstainer]);
+    assert_eq!(judged(5, &[member(1, zxid(1, 5)), later], &[2]).1, Verdict::default());
+}
+
+#[test]
+fn a_restore_wins_only_with_a_quorum() {
+    let (mut restored, parent) = (member(1, zxid(101, 0)), member(2, zxid(1, 9)));
+    let id = HistoryId::restored(Some(HistoryId::new(7)), parent.position);
+    (restored.identity, restored.terms) =
+        (Some(Identity { id, origin: restored.position, confirmed: true }), Vec::new());
+    assert!(may_join(&parent, &restored) && !may_join(&restored, &parent));
+    assert_eq!(judged(3, &[restored, parent, member(3, zxid(1, 9))], &[]).0, [Abstainer, Candidate, Candidate]);
+}
+
+#[test]
+fn a_learner_that_missed_an_election_hears_of_the_new_leader() {
+    let lines = "server.1=a:1:2\nserver.2=b:1:2\nserver.3=c:1:2";
+    let members = Ensemble::from_text(lines, MemberRules { multi_address: false }).unwrap();
+    let (epoch, last) = (Epoch(1), zxid(1, 5));
+    let durable = Durable {
+        accepted_epoch: epoch,
+        current_epoch: epoch,
+        last_logged: last,
+        is_wounded: false,
+        recent: Vec::new(),
+        recent_after: last,
+    };
+    let zab = Zab::new(ZabOptions::new(ServerId(2), members), durable, Millis(0));
+    let mut setup = AdmissionSetup::default();
+    setup.record.terms = member(2, last).terms;
+    let (mut admission, tree, mut effects) =
+        (Admission::new(setup, &zab), Tree::new(Default::default()), Effects::default());
+    let cx = &mut Step::new(&tree, Now::default(), &mut effects);
+    admission.on_output(cx, &zab, &Output::Role(RoleChange::Following { leader: ServerId(1), serving: true }));
+
+    let (from, status) = (ServerId(3), in_term(member(3, zxid(2, 1)), 2, last, TermKind::Failover).into());
+    assert!(admission.on_event(cx, &zab, AdmissionEvent::VoteStatus { peer: from, status }).is_ok());
+    let (state, peer_epoch) = (PeerState::Leading, Epoch(2));
+    let notification = Notification { state, leader: from, zxid: last, round: 2, peer_epoch, version: 2, config: None };
+    assert!(admission.admit(cx, &zab, &mut Input::Notification { from, notification }).is_ok());
+}

@@ -1,0 +1,79 @@
+//! What the replica's admission has published about this server's data, and its records on their way to the disk.
+
+use crate::util::lock::lock;
+use oxkeeper_machine::sync::Mutex;
+use oxkeeper_machine::sync::atomic::Ordering::{Relaxed, SeqCst};
+use oxkeeper_machine::sync::atomic::{AtomicBool, AtomicU64};
+use oxkeeper_replica::admission_io::{Condition, Store, When};
+use oxkeeper_storage::recovery::identity::HistoryRecord;
+use oxkeeper_types::ServerId;
+use oxkeeper_types::history::{HistoryId, MemberStatus};
+use std::collections::{BTreeSet, VecDeque};
+use std::fmt;
+
+#[derive(Default)]
+pub(crate) struct MemberHistory {
+    /// The content of `.history`. After the start, only the disk thread changes it.
+    pub stored: Mutex<Option<HistoryRecord>>,
+    unstored: Mutex<VecDeque<Store>>,
+    has_unstored: AtomicBool,
+    /// What to send with each notification.
+    pub status: Mutex<Option<MemberStatus>>,
+    /// This field and the next four are those of [`Condition`].
+    pub is_withheld: AtomicBool,
+    pub is_excluded: AtomicBool,
+    pub is_doubtful: AtomicBool,
+    pub advice: Mutex<Option<String>>,
+    pub opaque: Mutex<BTreeSet<ServerId>>,
+    pub refused_messages: AtomicU64,
+    pub divergences: AtomicU64,
+    pub possible_losses: AtomicU64,
+    pub copies_kept: AtomicU64,
+}
+
+impl fmt::Debug for MemberHistory {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("MemberHistory").finish_non_exhaustive()
+    }
+}
+
+impl MemberHistory {
+    pub fn id(&self) -> Option<HistoryId> {
+        lock(&self.stored).as_ref()?.identity.filter(|identity| identity.confirmed).map(|identity| identity.id)
+    }
+
+    pub fn status_for(&self, peer: ServerId) -> Option<MemberStatus> {
+        lock(&self.status).as_ref().map(|status| status.for_peer(peer))
+    }
+
+    pub fn publish(&self, condition: Condition) {
+        self.is_withheld.store(condition.is_withheld, Relaxed);
+        self.is_excluded.store(condition.is_excluded, Relaxed);
+        self.is_doubtful.store(condition.is_doubtful, Relaxed);
+        *lock(&self.advice) = condition.advice;
+        *lock(&self.opaque) = condition.opaque;
+    }
+
+    pub fn queue(&self, store: Store) {
+        lock(&self.unstored).push_back(store);
+        self.has_unstored.store(true, SeqCst);
+    }
+
+    /// The leading records that wait for no disk request.
+    pub fn take_due(&self) -> Vec<Store> {
+        if !self.has_unstored.load(SeqCst) {
+            return Vec::new();
+        }
+        let mut unstored = lock(&self.unstored);
+        let count = unstored.iter().take_while(|store| store.when == When::Soon).count();
+        self.has_unstored.store(count < unstored.len(), SeqCst);
+        unstored.drain(..count).collect()
+    }
+
+    /// The records up to and including the first that waits for this request.
+    pub fn take_until(&self, is_for_request: impl Fn(When) -> bool) -> Vec<Store> {
+        let mut unstored = lock(&self.unstored);
+        let count = unstored.iter().position(|store| is_for_request(store.when)).map_or(0, |at| at + 1);
+        unstored.drain(..count).collect()
+    }
+}

@@ -1,0 +1,54 @@
+//! Binds `.history` to the files beside it. Hidden files survive `cp *` and `rm *`, and would then describe other data.
+
+use crate::disk::Disk;
+use crate::error::StorageResult;
+use crate::log::reader::{LogFileReader, Next, Opened};
+use crate::names::{Dirs, list_logs, list_snapshots};
+use crate::recovery::degraded::is_loss;
+use oxkeeper_types::Zxid;
+
+/// The newest log, which no purge removes; or the newest snapshot while there is no log.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Anchor {
+    /// The zxid in the name of the file.
+    pub(crate) zxid: Zxid,
+    /// For a log: the Adler-32 of its first transaction, which covers its time, its session and the tree's digest.
+    pub(crate) checksum: Option<u32>,
+}
+
+impl Anchor {
+    pub(crate) fn of_first_transaction(zxid: Zxid, body: &[u8]) -> Anchor {
+        Anchor { zxid, checksum: Some(simd_adler32::adler32(&body)) }
+    }
+
+    pub fn of_files(disk: &dyn Disk, dirs: &Dirs) -> StorageResult<Option<Anchor>> {
+        for log in list_logs(disk, &dirs.logs)?.iter().rev() {
+            if let Some(anchor) = Anchor::of_log(disk, dirs, log.first)? {
+                return Ok(Some(anchor));
+            }
+        }
+        Ok(list_snapshots(disk, &dirs.snapshots)?.first().map(|file| Anchor { zxid: file.zxid, checksum: None }))
+    }
+
+    /// `None` if the first transaction is unreadable.
+    fn of_log(disk: &dyn Disk, dirs: &Dirs, zxid: Zxid) -> StorageResult<Option<Anchor>> {
+        let first = LogFileReader::open(disk, &dirs.log_path(zxid)).and_then(|opened| match opened {
+            Opened::Log(mut reader) => reader.read_next().map(Some),
+            Opened::NoHeader => Ok(None),
+        });
+        match first {
+            Ok(Some(Next::Record(record))) => Ok(Some(Anchor::of_first_transaction(zxid, &record.body))),
+            Err(error) if !is_loss(&error) => Err(error),
+            _ => Ok(None),
+        }
+    }
+
+    /// Whether the file is still there. Corruption is for recovery to judge.
+    pub(crate) fn holds(self, disk: &dyn Disk, dirs: &Dirs) -> StorageResult<bool> {
+        if self.checksum.is_none() {
+            return Ok(list_snapshots(disk, &dirs.snapshots)?.iter().any(|file| file.zxid == self.zxid));
+        }
+        Ok(disk.exists(&dirs.log_path(self.zxid))
+            && Anchor::of_log(disk, dirs, self.zxid)?.is_none_or(|found| found == self))
+    }
+}

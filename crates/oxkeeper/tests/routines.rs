@@ -1,0 +1,133 @@
+//! Operators' routines that ZooKeeper survives: none needs a manual step.
+
+use crate::mistakes::{Ensemble, copies_with, staging};
+use crate::processes::*;
+use crate::restores::{nodes, sh};
+
+#[test]
+fn another_ensembles_files_beneath_the_hidden_ones_change_nothing() {
+    let staging = staging("wrong-files");
+    let mut production = Ensemble::with_node("own-files", "", "/production");
+    // The same epoch as in the other files, so that only the content differs.
+    for _ in 0..3 {
+        production.trio.stop();
+        production.start(&[1, 2, 3]);
+        production.wait_for_leader(3);
+    }
+    production.kill(&[1, 2, 3]);
+    sh(&production.data(1), &format!("rm version-2/*; cp {}/version-2/* version-2", staging.data(1).display()));
+    production.start(&[1, 2, 3]);
+    eventually("the other two serve", || production.mode(2).is_some() && production.mode(3).is_some());
+    (2..=3).for_each(|id| assert_eq!(nodes(&production.client(id)), ["/production"]));
+}
+
+#[test]
+fn old_volumes_follow_the_server_that_stayed() {
+    for is_standalone in [true, false] {
+        let mut ensemble = Ensemble::with_node("scale", "", "/three");
+        ensemble.trio.stop();
+        if is_standalone {
+            ensemble.run_standalone(1, "/one");
+        } else {
+            sh(ensemble.dir(), "sed -i.three '/^server.[23]=/d' zoo1.cfg; echo standaloneEnabled=false >>zoo1.cfg");
+            ensemble.start(&[1]);
+            ensemble.create(1, "/one");
+            ensemble.kill(&[1]);
+            sh(ensemble.dir(), "mv zoo1.cfg.three zoo1.cfg");
+        }
+        // They elect each other, and so have the later epoch.
+        for _ in 0..2 {
+            ensemble.start(&[2, 3]);
+            assert_eq!(nodes(&ensemble.client(ensemble.wait_for_leader(2).0)), ["/three"]);
+            ensemble.kill(&[2, 3]);
+        }
+        ensemble.start(&[1, 2]);
+        ensemble.wait_for_leader(2);
+        ensemble.start(&[3]);
+        ensemble.all_serve(&["/one", "/three"]);
+    }
+}
+
+#[test]
+fn the_survivor_of_two_lost_volumes_leads_and_reports_it() {
+    for (settings, loss) in [("", "rm -r data[12]/version-2"), ("dataLogDir={log}\n", "rm -r txnlog[12]/version-2")] {
+        let mut ensemble = Ensemble::with_node("survivor", settings, "/a");
+        ensemble.kill(&[1, 2]);
+        sh(ensemble.dir(), loss);
+        ensemble.start(&[1]);
+        ensemble.wait_for_log(3, "server 2 may hold more");
+        ensemble.start(&[2]);
+        ensemble.all_serve(&["/a"]);
+        assert_eq!(ensemble.metric(3, "oxkeeper_possible_losses_total"), Some(1.0));
+    }
+}
+
+#[test]
+fn servers_without_their_log_volumes_wait_for_the_operator() {
+    let mut ensemble = Ensemble::with_node("all-unmounted", "dataLogDir={log}\n", "/a");
+    ensemble.trio.stop();
+    sh(ensemble.dir(), "mkdir away; mv txnlog? away; mkdir txnlog1 txnlog2 txnlog3");
+    ensemble.start(&[1, 2, 3]);
+    (1..=3).for_each(|id| ensemble.wait_for_log(id, "has the most data, but less than it had synced"));
+    ensemble.trio.stop();
+    sh(ensemble.dir(), "rm -r txnlog?; mv away/* .");
+    ensemble.start(&[1, 2, 3]);
+    ensemble.all_serve(&["/a"]);
+}
+
+#[test]
+fn hosts_that_were_tried_standalone_form_an_ensemble() {
+    let mut ensemble = Ensemble::new("tried", "");
+    for id in 1..=3 {
+        let config = ensemble.dir().join("standalone.cfg");
+        std::fs::write(&config, format!("clientPort=0\ndataDir={}\n", ensemble.data(id).display())).unwrap();
+        let server = Single::start(&config);
+        assert_eq!(nodes(&server.client()), [""; 0]);
+        server.stop();
+    }
+    ensemble.start(&[1, 2, 3]);
+    ensemble.create(3, "/a");
+    ensemble.all_serve(&["/a"]);
+    assert_eq!(copies_with(ensemble.dir(), "ZK").len(), 0);
+}
+
+#[test]
+fn two_members_that_moved_without_hidden_files_rejoin() {
+    let mut ensemble = Ensemble::with_node("moved", "", "/a");
+    ensemble.trio.stop();
+    sh(ensemble.dir(), "rm data[23]/version-2/.[a-z]*");
+    ensemble.start(&[1, 2, 3]);
+    ensemble.all_serve(&["/a"]);
+}
+
+#[test]
+fn a_clone_that_returns_after_a_stop_does_not_replace_later_writes() {
+    let mut ensemble = Ensemble::with_node("clone", "", "/early");
+    sh(ensemble.dir(), "mkdir clone; cp -r data? clone");
+    ensemble.create(3, "/production");
+    ensemble.all_serve(&["/early", "/production"]);
+    ensemble.kill(&[1, 2, 3]);
+    sh(ensemble.dir(), "mkdir production; mv data? production; mv clone/* .");
+    ensemble.start(&[1, 2, 3]);
+    ensemble.create(3, "/staging");
+    ensemble.all_serve(&["/early", "/staging"]);
+    ensemble.kill(&[1, 2, 3]);
+    sh(ensemble.dir(), "rm -r data[23]; mv production/data[23] .");
+    ensemble.start(&[2, 3]);
+    ensemble.wait_for_leader(2);
+    ensemble.start(&[1]);
+    ensemble.follow_advice(1, "--discard");
+    ensemble.all_serve(&["/early", "/production"]);
+}
+
+#[test]
+fn restarts_without_force_sync_leave_no_copies() {
+    let mut ensemble = Ensemble::with_node("no-sync", "forceSync=no\nforceSnapshotSync=true\n", "/a");
+    for round in 0..6 {
+        ensemble.kill(&[round % 3 + 1]);
+        ensemble.client(ensemble.wait_for_leader(2).0).set("/a", b"x", -1).unwrap();
+        ensemble.start(&[round % 3 + 1]);
+        ensemble.all_serve(&["/a"]);
+    }
+    assert_eq!(copies_with(ensemble.dir(), "ZKSN").len(), 0);
+}
