@@ -24,11 +24,8 @@ on 1
 cli create /saved
 logged() { [[ $(oxkeeper txnlog "$root/var/lib/oxkeeper/version-2/log.100000001") == *closeSession* ]]; }
 eventually logged
-section "Copy the files"
-section "Verify"
-printed '^fine$'
-section "File tools"
-printed '/saved'
+mkdir "$work/copy"
+cp "$root"/var/lib/oxkeeper/version-2/{snapshot,log}.* "$work/copy"
 
 # Only two of the three members are restored from the copy.
 for id in 1 2 3; do on $id; cli create /later$id; done
@@ -36,12 +33,13 @@ for id in 1 2 3; do on $id; systemctl stop oxkeeper; done
 for id in 1 2; do
   on $id
   rm "$root"/var/lib/oxkeeper/version-2/*
-  cp "$work"/backup/monday/version-2/* "$root/var/lib/oxkeeper/version-2"
+  cp "$work"/copy/* "$root/var/lib/oxkeeper/version-2"
   systemctl start oxkeeper
-  ZXID=$(grep -Eo 'keep 0x[0-9a-f]+' "$root/journal.out" | tail -n 1 | cut -d ' ' -f 2)
-  export ZXID
-  section "Accept data loss"
 done
+eventually grep -q 'server 3 may hold more' "$root/journal.out"
+ZXID=$(grep -Eo 'keep 0x[0-9a-f]+' "$root/journal.out" | tail -n 1 | cut -d ' ' -f 2)
+export ZXID
+section "Keep one history"
 for id in 1 2; do on $id; eventually serving; has_only_the_backup; done
 
 # The third returns with the writes that the others gave up.
@@ -61,8 +59,8 @@ cli create /unrelated
 systemctl stop oxkeeper
 mv "$root/etc/oxkeeper/zoo.cfg.member" "$root/etc/oxkeeper/zoo.cfg"
 systemctl start oxkeeper
-eventually grep -q 'The two histories are incompatible' "$root/journal.out"
-section "A server has another history"
+eventually grep -q 'A quorum serves the other history' "$root/journal.out"
+section "Discard a server's data"
 printed '/replaced-'
 eventually serving
 has_only_the_backup
