@@ -1,4 +1,4 @@
-//! A data directory and a JSON export written by release 0.1.0 still open, with nothing missing.
+//! Data directories, a JSON export and an archive written by earlier releases still open, with nothing missing.
 
 use crate::processes::*;
 use oxkeeper_server::storage::{Dirs, OverlayDisk, RealDisk, RecoverOptions, recover_member};
@@ -53,4 +53,29 @@ fn node_types_and_digests_survive_in_the_snapshot_and_the_log() {
         assert_eq!(owner("container"), Owner::Container);
         assert!(matches!(owner("ephemeral"), Owner::Session(_)));
     }
+}
+
+#[test]
+fn the_history_record_incidents_and_archive_identity_of_release_0_1_1_are_read() {
+    let fixture = Path::new(FIXTURE).with_file_name("release-0.1.1");
+    let mut trio = Trio::new("stored-history", |_, text, _| text);
+    let sources = ["version-2", ".incidents"].map(|name| fixture.join(name));
+    assert!(Command::new("cp").arg("-R").args(sources).arg(trio.data(1)).status().unwrap().success());
+    (1..=3).for_each(|id| trio.start_again(id));
+    trio.wait_for_leader(3);
+    let record = |dir: &Path| std::fs::read_to_string(dir.join("version-2/.history")).unwrap();
+    assert!(record(&trio.data(2)).contains("history=7c5909e7039ced16-0-00000000\n"));
+    for kept in ["directory=4a93d4301a2dfb7\n", "terms=1:3f693f91307e0975:0:1,2:5b772048e0fb74cb:100000005:0,3:"] {
+        assert!(record(&trio.data(1)).contains(kept), "{}", record(&trio.data(1)));
+    }
+    let cli = |words: &[&str]| shell::run(trio.port(1), trio.dir(), words, b"").ok();
+    assert!(cli(&["changes", "/second"]).contains("from 127.0.0.1:45480"));
+    assert!(cli(&["events"]).contains("2026-12-26T20:47:57.387Z"));
+    trio.stop();
+
+    let (archive, target) = (fixture.join("archive"), trio.dir().join("restored"));
+    let restore =
+        Command::new(env!("CARGO_BIN_EXE_oxkeeper")).arg("restore").arg(archive).arg(&target).output().unwrap();
+    assert!(restore.status.success(), "{restore:?}");
+    assert!(record(&target).contains("history=7c5909e7039ced16-1-"), "{}", record(&target));
 }
