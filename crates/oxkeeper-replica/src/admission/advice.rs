@@ -2,7 +2,7 @@
 
 use super::lineage::{Relation, may_join, rank, relation};
 use super::verdict::{Evidence, Servers, Verdict};
-use oxkeeper_types::history::MemberStatus;
+use oxkeeper_types::history::{MemberStatus, TermKind};
 use oxkeeper_types::{ServerId, Zxid};
 
 pub(super) fn describe(status: &MemberStatus) -> String {
@@ -52,7 +52,24 @@ pub(super) fn advise(
             both(other)
         )));
     }
-    if !is_idle || !those(&|status| status.is_serving).is_empty() {
+    if !those(&|status| status.is_serving).is_empty() {
+        return None;
+    }
+    let readable = statuses.iter().filter(|(_, status)| status.last_logged != Zxid::NONE);
+    let absent = readable.clone().map(|(id, _)| id).chain(evidence.opaque.keys()).copied().collect();
+    let absent = evidence.voters - &absent;
+    // They give no advice themselves.
+    let opaque: Servers = evidence.opaque.keys().copied().filter(|id| verdict.doubtful.contains(id)).collect();
+    if !opaque.is_empty() && !absent.is_empty() {
+        return Some(Advice::Waiting(format!(
+            "{} went back to ZooKeeper and reached an epoch that this server does not know, so the data there may be \
+             another ensemble's. Start {}. If that is not possible and the data is right, run `oxkeeper resolve \
+             --discard {config}` here, which keeps a copy",
+            list(&opaque),
+            list(&absent)
+        )));
+    }
+    if !is_idle {
         return None;
     }
     // It has not restarted by itself.
@@ -61,6 +78,12 @@ pub(super) fn advise(
             "server {} has the most data, but less than it had synced. Check its volumes, or run {} there",
             best.0,
             keep(statuses[&best].last_logged)
+        )));
+    }
+    if let Some(other) = forked.iter().find(|other| statuses[other].is_chosen) {
+        let both = both(other);
+        return Some(Advice::Waiting(format!(
+            "{both}. That server was kept, but so was another, or too few are running. Only one history can win. {discard}"
         )));
     }
     if let Some(other) = forked.first() {
@@ -74,15 +97,16 @@ pub(super) fn advise(
         let text = "the other servers hold histories that have forked. Their logs name the commands to choose one";
         return Some(Advice::Waiting(text.to_owned()));
     }
-    let readable = statuses.iter().filter(|(_, status)| status.last_logged != Zxid::NONE);
-    let absent = readable.clone().map(|(id, _)| id).chain(evidence.opaque.keys()).copied().collect();
-    let absent = evidence.voters - &absent;
     let (best, status) = readable.max_by_key(|(_, status)| (!status.is_empty, rank(status)))?;
-    (!verdict.doubtful.is_empty() && !absent.is_empty()).then(|| {
+    let cause = match verdict.doubtful.len() {
+        0 => "a server has run standalone".to_owned(),
+        _ => format!("the data of {} was lost or replaced", list(&verdict.doubtful)),
+    };
+    let ran_standalone = |status: &&MemberStatus| status.terms.last().is_some_and(|t| t.kind == TermKind::Standalone);
+    ((!verdict.doubtful.is_empty() || statuses.values().any(ran_standalone)) && !absent.is_empty()).then(|| {
         Advice::Waiting(format!(
-            "the data of {} was lost or replaced, and {} may hold more than the others. Start or repair what is missing. \
-             If it is lost for good, run {} on server {}",
-            list(&verdict.doubtful),
+            "{cause}, and {} may hold more than the others. Start or repair what is missing. If it is lost for good, \
+             run {} on server {}",
             list(&absent),
             keep(status.last_logged),
             best.0

@@ -24,7 +24,7 @@ enum Surplus {
     None,
     /// Transactions that changed no node.
     Sessions,
-    /// The same, known to a running server or held by a quorum, so their clients may still be there.
+    /// The same, known to a running server or held by a quorum, so their clients may still be there. Or a tail that may be more.
     LiveSessions,
     Changes,
 }
@@ -38,6 +38,8 @@ struct Branch<'a> {
     shared: Zxid,
     /// One of the two has a term of its own. Otherwise one is a prefix of the other.
     has_parted: bool,
+    /// The other side has only run standalone since, which does not show that this side's tail was abandoned.
+    faces_standalone: bool,
 }
 
 impl<'a> Branch<'a> {
@@ -46,7 +48,8 @@ impl<'a> Branch<'a> {
         let (terms, others) = (&member.terms[own + 1..], &other.terms[theirs + 1..]);
         let end = |terms: &[Term], last: Zxid| terms.first().map_or(last, |term| term.after.min(last));
         let shared = end(terms, member.last_logged).min(end(others, other.last_logged));
-        Some(Branch { member, terms, shared, has_parted: !terms.is_empty() || !others.is_empty() })
+        let faces_standalone = !others.is_empty() && others.iter().all(|term| term.kind == TermKind::Standalone);
+        Some(Branch { member, terms, shared, has_parted: !terms.is_empty() || !others.is_empty(), faces_standalone })
     }
 
     /// The kinds of its own terms that hold a transaction. Only an established leader or a standalone server writes one.
@@ -65,6 +68,7 @@ impl<'a> Branch<'a> {
 
     fn surplus(&self) -> Surplus {
         match (self.is_committed(), self.writers().next().is_some()) {
+            (false, false) if self.faces_standalone && self.member.last_logged > self.shared => Surplus::LiveSessions,
             (false, false) => Surplus::None,
             _ if self.member.last_change > self.shared => Surplus::Changes,
             (true, _) => Surplus::LiveSessions,
@@ -123,7 +127,10 @@ fn without_common_term(a: &MemberStatus, b: &MemberStatus) -> Relation {
     }
     let (Some(of_a), Some(of_b)) = (a.confirmed(), b.confirmed()) else {
         let is_stranger = |ahead: &MemberStatus, known: &MemberStatus| {
-            known.confirmed().is_some() && rank(ahead) >= rank(known) && ahead.oldest_node != known.oldest_node
+            // An empty learner logs its leader's history before it applies it.
+            let is_catching_up = ahead.oldest_node.is_none() && ahead.position.zxid < ahead.last_logged;
+            let has_other_nodes = ahead.oldest_node != known.oldest_node && !is_catching_up;
+            known.confirmed().is_some() && rank(ahead) >= rank(known) && has_other_nodes
         };
         return if either(is_stranger) { Relation::Forked } else { Relation::Shared };
     };

@@ -1,6 +1,7 @@
 //! What the model does not have: ZooKeeper members, sessions, restores and interrupted learners.
 
 use super::Admission;
+use super::advice::{Advice, advise};
 use super::lineage::{Relation, may_join, relation};
 use super::verdict::{Evidence, Servers, Verdict, judge};
 use crate::admission_io::{AdmissionEvent, AdmissionSetup};
@@ -36,15 +37,26 @@ fn in_term(mut status: MemberStatus, epoch: i64, after: Zxid, kind: TermKind) ->
 }
 
 /// The statuses and the ZooKeeper members' epochs are those of servers 1, 2 and so on.
-fn judged(voters: usize, statuses: &[MemberStatus], zookeepers: &[i64]) -> (Vec<Participation>, Verdict) {
+fn with_evidence<T>(voters: usize, statuses: &[MemberStatus], zookeepers: &[i64], work: impl Fn(&Evidence) -> T) -> T {
     let ids = || (1..).map(ServerId);
-    let verdict = judge(&Evidence {
+    work(&Evidence {
         voters: &ids().take(voters).collect(),
         is_quorum: &|servers: &Servers| 2 * servers.len() > voters,
         statuses: ids().zip(statuses).collect(),
         opaque: ids().skip(statuses.len()).zip(zookeepers.iter().copied().map(Epoch)).collect(),
-    });
-    (ids().take(statuses.len() + zookeepers.len()).map(|id| verdict.part(id)).collect(), verdict)
+    })
+}
+
+fn judged(voters: usize, statuses: &[MemberStatus], zookeepers: &[i64]) -> (Vec<Participation>, Verdict) {
+    let verdict = with_evidence(voters, statuses, zookeepers, judge);
+    ((1..).take(statuses.len() + zookeepers.len()).map(|id| verdict.part(ServerId(id))).collect(), verdict)
+}
+
+/// What server 1 of three tells the operator.
+fn advice(statuses: &[MemberStatus], zookeepers: &[i64]) -> String {
+    let advise = |evidence: &Evidence| advise(ServerId(1), &statuses[0], evidence, &judge(evidence), "zoo.cfg");
+    let (Advice::OtherHistory(text) | Advice::Waiting(text)) = with_evidence(3, statuses, zookeepers, advise).unwrap();
+    text
 }
 
 #[test]
@@ -55,6 +67,33 @@ fn old_volumes_with_only_sessions_of_their_own_support_the_survivor() {
     assert_eq!(judged(3, &[survivor.clone(), old.clone()], &[]).0, [Candidate, Supporter]);
     old.last_change = zxid(2, 1);
     assert_eq!(judged(3, &[survivor, old], &[]).0, [Abstainer, Abstainer]);
+}
+
+#[test]
+fn a_standalone_run_with_only_sessions_yields_to_the_tail_that_it_missed() {
+    let mut tried = in_term(member(1, zxid(1, 9)), 1, zxid(1, 5), TermKind::Standalone);
+    tried.last_change = zxid(1, 4);
+    assert_eq!(judged(3, &[tried.clone(), member(2, zxid(1, 7))], &[]).0, [Supporter, Candidate]);
+    tried.last_change = zxid(1, 8);
+    assert!(advice(&[tried, member(2, zxid(1, 7))], &[]).contains("run standalone, and server 3 may hold more"));
+}
+
+#[test]
+fn an_empty_learner_that_has_not_applied_its_log_has_not_forked() {
+    let (mut leader, mut learner) =
+        (member(1, zxid(1, 5)), MemberStatus::new(9, Position { zxid: Zxid::ZERO, digest: 1 }));
+    leader.oldest_node = Some((zxid(1, 2), 100));
+    (learner.last_logged, learner.is_empty, learner.is_doubtful) = (zxid(1, 5), false, true);
+    assert_eq!(relation(&leader, &learner), Relation::Shared);
+}
+
+#[test]
+fn the_advice_names_a_doubtful_zookeeper_and_a_second_kept_history() {
+    assert!(advice(&[member(1, zxid(1, 5))], &[2]).starts_with("server 2 went back to ZooKeeper"));
+    let mut sides = [2, 3].map(|epoch| in_term(member(1, zxid(epoch, 1)), epoch, zxid(1, 5), TermKind::Restart));
+    assert!(advice(&sides, &[]).contains("--keep 0x200000001 zoo.cfg"));
+    sides.iter_mut().for_each(|side| side.is_chosen = true);
+    assert!(!advice(&sides, &[]).contains("--keep"));
 }
 
 #[test]
