@@ -6,8 +6,7 @@ use oxkeeper_proto::election::{Greeting, Notification, PeerState};
 use oxkeeper_proto::status;
 use oxkeeper_replica::output::PeerOutput;
 use oxkeeper_types::history::{MemberStatus, Position};
-use oxkeeper_types::{Epoch, ServerId, Zxid};
-use oxkeeper_zab::RoleChange;
+use oxkeeper_types::{ServerId, Zxid};
 use peer_common::*;
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
@@ -300,7 +299,10 @@ fn an_unresponsive_connection_from_a_larger_id_is_replaced_through_a_greeting() 
 fn an_unresponsive_peer_that_reports_a_status_is_probed_with_a_status_request() {
     let mut t = between_with(SHORT_TIMEOUT);
     let mut three = dial(t.port);
-    three.write_all(&[greeting(3, t.three_port), frame_in_epoch(&vote(3, 7), 1)].concat()).unwrap();
+    let mut bytes = Vec::new();
+    let own = MemberStatus::new(3, Position { zxid: Zxid(0x1_0000_0001), digest: 0 });
+    status::add_to_frame(&frame(&vote(3, 7)), &own, &mut bytes);
+    three.write_all(&[greeting(3, t.three_port), bytes].concat()).unwrap();
     t.member.wait_vote();
     notify(&mut t.member, 3, 7);
     assert_eq!(read_vote(&mut three), vote(2, 7));

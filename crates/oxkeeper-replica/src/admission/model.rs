@@ -563,9 +563,14 @@ fn explore(bounds: Bounds, mutant: Option<Mutant>) -> Result<usize, String> {
 
 const SMALL: Bounds = Bounds { voters: 3, elections: 1, writes: 1, operator_actions: 1 };
 
+/// An optimised build checks the larger bounds.
 #[test]
-fn small_ensembles_are_safe_and_live() {
-    explore(SMALL, None).unwrap();
+fn ensembles_are_safe_and_live() {
+    let larger = [(3, 2, 1, 2), (3, 1, 2, 2), (4, 1, 1, 2), (5, 1, 1, 2)];
+    let bounds: &[_] = if cfg!(debug_assertions) { &[(3, 1, 1, 1), (4, 1, 1, 1)] } else { &larger };
+    for &(voters, elections, writes, operator_actions) in bounds {
+        explore(Bounds { voters, elections, writes, operator_actions }, None).unwrap();
+    }
 }
 
 #[test]
@@ -580,16 +585,4 @@ fn each_mutant_of_the_rule_is_found() {
     ] {
         assert!(explore(bounds, Some(mutant)).is_err(), "{mutant:?} survives");
     }
-}
-
-/// `MODEL_BOUNDS=VOTERS,ELECTIONS,WRITES,OPERATOR_ACTIONS` selects other bounds, separated by spaces.
-#[test]
-fn bounds_from_the_environment_are_safe_and_live() {
-    let mut is_correct = true;
-    for bounds in std::env::var("MODEL_BOUNDS").unwrap_or("4,1,1,1".into()).split(' ') {
-        let numbers: Vec<u8> = bounds.split(',').map(|number| number.parse().unwrap()).collect();
-        let [voters, elections, writes, operator_actions] = numbers[..] else { panic!("{bounds} is not four numbers") };
-        is_correct &= explore(Bounds { voters: voters.into(), elections, writes, operator_actions }, None).is_ok();
-    }
-    assert!(is_correct);
 }

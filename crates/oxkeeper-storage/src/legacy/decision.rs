@@ -180,6 +180,3 @@ pub fn should_resume(
     }
     voting.contains(&me)
 }
-
-#[cfg(test)]
-mod tests;

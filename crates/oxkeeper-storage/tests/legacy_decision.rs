@@ -1,8 +1,12 @@
-//! One test for each group of rows in the table.
+//! The released functions of `recovery::decision` still give the same results.
+#![allow(deprecated)]
 
-use super::DataState::*;
-use super::*;
-use oxkeeper_types::history::HistoryId;
+use oxkeeper_storage::recovery::decision::DataState::*;
+use oxkeeper_storage::recovery::decision::*;
+use oxkeeper_tree::Tree;
+use oxkeeper_types::history::{HistoryId, Identity, MemberStatus, Position, Term, TermKind};
+use oxkeeper_types::{Epoch, ServerId, Zxid};
+use std::collections::BTreeMap;
 
 /// The rolled-back members, numbered from 1, that resume.
 fn resuming(states: &[DataState]) -> Vec<i64> {
