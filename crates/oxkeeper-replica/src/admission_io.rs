@@ -169,4 +169,6 @@ pub struct Condition {
     pub advice: Option<String>,
     /// The members that run ZooKeeper or release 0.1.0.
     pub opaque: BTreeSet<ServerId>,
+    /// The members that have been heard on an election connection that is still open.
+    pub present: BTreeSet<ServerId>,
 }

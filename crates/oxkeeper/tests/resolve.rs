@@ -86,10 +86,12 @@ fn a_running_server_restarts_unless_a_quorum_needs_it() {
 
     trio.kill(followers[0]);
     eventually("the leader notices", || trio.ask(leader, "mntr").contains("zk_synced_followers\t1"));
-    assert!(
-        refusal(trio.dir(), &format!("oxkeeper resolve --discard zoo{leader}.cfg")).contains("no quorum without it")
-    );
-    assert!(!trio.log(leader).contains("restarting"));
+    for id in [leader, followers[1]] {
+        assert!(
+            refusal(trio.dir(), &format!("oxkeeper resolve --discard zoo{id}.cfg")).contains("no quorum without it")
+        );
+        assert!(!trio.log(id).contains("restarting"));
+    }
 
     trio.kill(followers[1]);
     eventually("the quorum is lost", || trio.mode(leader).is_none());

@@ -322,6 +322,7 @@ impl Admission {
         condition.is_doubtful |= !self.is_serving && !own.is_degraded && verdict.doubtful.contains(&self.me);
         condition.is_excluded |= matches!(advice, Some(Advice::OtherHistory(_)));
         condition.opaque = self.peers.iter().filter(|(_, peer)| peer.status.is_none()).map(|(id, _)| *id).collect();
+        condition.present = self.peers.keys().copied().collect();
         self.verdict = verdict;
 
         let now = cx.now.monotonic;

@@ -4,6 +4,7 @@ use crate::shared::core_queue::{CoreEvent, CoreQueue};
 use crate::shared::options::FileOptions;
 use crate::shared::server_state::ServerState;
 use crate::util::clock::Clock;
+use crate::util::lock::lock;
 use crate::util::supervisor::FailureKind;
 use oxkeeper_machine::sync::Arc;
 use oxkeeper_machine::sync::mpsc::channel;
@@ -34,7 +35,7 @@ pub(crate) fn admit(decision: Decision, server: &ServerState, core: &CoreQueue) 
     Err(format!("{reason}. Nothing was changed"))
 }
 
-/// Only a leader knows which voters are synchronised; any other member goes by the membership.
+/// Only a leader knows which voters are synchronised; a follower goes by its election connections.
 fn is_dispensable(server: &ServerState, core: &CoreQueue) -> Option<bool> {
     let (to, from) = channel();
     core.put_one(CoreEvent::Report(to));
@@ -42,7 +43,12 @@ fn is_dispensable(server: &ServerState, core: &CoreQueue) -> Option<bool> {
     let text = String::from_utf8_lossy(server.handover.read().tree.node(CONFIG)?.data()?).into_owned();
     let quorums = Quorums::of(&Ensemble::from_text(&text, MemberRules { multi_address: true }).ok()?);
     let is_synced = |id| zab.learners.iter().any(|learner| learner.server == id && learner.synced);
-    Some(quorums.contains_where(|id| id != zab.me && (!zab.is_established_leader() || is_synced(id))))
+    let present = lock(&server.history.member.present).clone();
+    let is_running = |id| match zab.is_established_leader() {
+        true => is_synced(id),
+        false => !quorums.is_voter(zab.me) || zab.leader == Some(id) || present.contains(&id),
+    };
+    Some(quorums.contains_where(|id| id != zab.me && is_running(id)))
 }
 
 /// Restarts the server if a command has left a request that it admits.

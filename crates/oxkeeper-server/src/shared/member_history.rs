@@ -19,12 +19,13 @@ pub(crate) struct MemberHistory {
     has_unstored: AtomicBool,
     /// What to send with each notification.
     pub status: Mutex<Option<MemberStatus>>,
-    /// This field and the next four are those of [`Condition`].
+    /// This field and the next five are those of [`Condition`].
     pub is_withheld: AtomicBool,
     pub is_excluded: AtomicBool,
     pub is_doubtful: AtomicBool,
     pub advice: Mutex<Option<String>>,
     pub opaque: Mutex<BTreeSet<ServerId>>,
+    pub present: Mutex<BTreeSet<ServerId>>,
     pub refused_messages: AtomicU64,
     pub divergences: AtomicU64,
     pub possible_losses: AtomicU64,
@@ -52,6 +53,7 @@ impl MemberHistory {
         self.is_doubtful.store(condition.is_doubtful, Relaxed);
         *lock(&self.advice) = condition.advice;
         *lock(&self.opaque) = condition.opaque;
+        *lock(&self.present) = condition.present;
     }
 
     pub fn queue(&self, store: Store) {
