@@ -5,7 +5,9 @@
 
 use super::{Outcome, Report, remove, removing, used_bytes};
 use oxkeeper_storage::names::{CURRENT_EPOCH, LAST_SYNCED, SnapshotFile, list_logs, list_snapshots, snapshot_tmp_name};
+use oxkeeper_storage::recovery::anchor::Anchor;
 use oxkeeper_storage::recovery::degraded::is_degraded;
+use oxkeeper_storage::recovery::identity::{HISTORY_FILE, HistoryRecord};
 use oxkeeper_storage::snapshot::{SnapshotOptions, verify, write_frozen};
 use oxkeeper_storage::space::{is_out_of_space, purge_while, snapshot_bytes};
 use oxkeeper_storage::{
@@ -28,6 +30,7 @@ pub(super) fn compact(dirs: &Dirs, report: Report<'_>) -> Outcome {
     // The lock refuses a ZooKeeper that it can see. Removing the newest log takes proof that there is none.
     let is_closed = is_known_closed(&newest_log.path);
     let (mut tree, base) = load(dirs)?;
+    let record = HistoryRecord::load_matching(&RealDisk, dirs)?.filter(|record| record.anchor.is_some());
     // Recovery could not read these, and has reached their zxids through the logs.
     for file in list_snapshots(&RealDisk, &dirs.snapshots)?.iter().take_while(|file| file.zxid > base.zxid) {
         remove(&dirs.snapshots, &file.path, report)?;
@@ -46,7 +49,20 @@ pub(super) fn compact(dirs: &Dirs, report: Report<'_>) -> Outcome {
     for log in logs.iter().filter(|log| is_closed && log.path.exists()) {
         remove(&dirs.logs, &log.path, report)?;
     }
-    staged.map_or(Ok(()), |link| move_in(dirs, &link, report))
+    staged.map_or(Ok(()), |link| move_in(dirs, &link, report))?;
+    record.map_or(Ok(()), |record| rebind(dirs, record))
+}
+
+/// Binds the history record to the remaining files. Otherwise the member would count as a copy on a new volume.
+fn rebind(dirs: &Dirs, mut record: HistoryRecord) -> Outcome {
+    let anchor = Anchor::of_files(&RealDisk, dirs)?;
+    if std::mem::replace(&mut record.anchor, anchor) != anchor {
+        let path = dirs.snapshots.join(HISTORY_FILE);
+        let owner = path.metadata()?;
+        record.store(&RealDisk, dirs)?;
+        copy_owner(&owner, &path);
+    }
+    Ok(())
 }
 
 /// The state that a start would recover, and the snapshot that it begins with. Anything doubtful keeps its logs.
