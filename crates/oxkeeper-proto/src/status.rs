@@ -211,7 +211,7 @@ mod tests {
             assert_eq!(of_handshake(&packet, &plain), None);
             assert_eq!(of_handshake(&packet, &extended), Some(largest()));
             let consumed = extended.len();
-            assert_eq!(quorum::read(&extended.into(), 1024), Ok(PacketRead::Whole { packet, consumed }));
+            assert_eq!(quorum::read(&extended.into(), 2048), Ok(PacketRead::Whole { packet, consumed }));
         }
     }
 

@@ -246,7 +246,7 @@ fn a_member_that_returns_as_zookeeper_in_a_later_epoch_wins_no_election() {
     ensemble.kill(&[1, 2, 3]);
     let _zookeeper = crate::scripted::Candidate::of(&ensemble);
     ensemble.start(&[1]);
-    ensemble.wait_for_log(1, "the data of server 3 was lost or replaced");
+    ensemble.wait_for_log(1, "server 3 went back to ZooKeeper");
     ensemble.start(&[2]);
     eventually("the other two serve", || ensemble.mode(1).is_some() && ensemble.mode(2).is_some());
     assert_eq!(nodes(&ensemble.client(1)), ["/a"]);

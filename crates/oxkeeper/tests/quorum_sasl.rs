@@ -151,6 +151,6 @@ fn members_that_were_all_rolled_back_poll_each_other() {
         assert!(wipe.unwrap().success());
         (1..=3).for_each(|id| trio.start_again(id));
         let (leader, _) = trio.wait_for_leader(3);
-        assert!(trio.log(leader).contains("every voter was restored"));
+        assert!(trio.log(leader).contains("no voter has more than this server's restored files"));
     }
 }

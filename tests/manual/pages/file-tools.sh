@@ -1,6 +1,8 @@
 # shellcheck shell=bash disable=SC2154
 on 1
 localize >"$root/etc/oxkeeper/zoo.cfg" <<EOF
+initLimit=10
+syncLimit=5
 dataDir=/var/lib/oxkeeper
 clientPort=2181
 clientPortAddress=127.0.0.1

@@ -4,6 +4,7 @@ use super::lineage::{Relation, may_join, rank, relation};
 use super::verdict::{Evidence, Servers, Verdict};
 use oxkeeper_types::history::{MemberStatus, TermKind};
 use oxkeeper_types::{ServerId, Zxid};
+use oxkeeper_zab::Participation::Abstainer;
 
 pub(super) fn describe(status: &MemberStatus) -> String {
     let history =
@@ -42,7 +43,7 @@ pub(super) fn advise(
         format!("To give up this server's data, run `oxkeeper resolve --discard {config}`, which keeps a copy");
 
     let working = those(&|status| status.is_serving && !may_join(own, status));
-    let is_idle = verdict.part(me) == oxkeeper_zab::Participation::Abstainer;
+    let is_idle = verdict.part(me) == Abstainer;
     let forked = those(&|status| is_idle && relation(own, status) == Relation::Forked);
     if let Some(other) = working.first().filter(|_| (evidence.is_quorum)(&working) || !forked.is_empty()) {
         let keep = keep(own.last_logged);
@@ -69,7 +70,9 @@ pub(super) fn advise(
             list(&absent)
         )));
     }
-    if !is_idle {
+    let present = statuses.keys().chain(evidence.opaque.keys()).copied();
+    let voting = present.clone().filter(|id| verdict.part(*id) != Abstainer).collect();
+    if !is_idle && ((evidence.is_quorum)(&voting) || !(evidence.is_quorum)(&present.collect())) {
         return None;
     }
     // It has not restarted by itself.
