@@ -291,8 +291,9 @@ impl DiskThread {
     fn persist_part(&mut self, batch: &mut Vec<Persist>) -> Result<(), Halted> {
         let (done, start, end) = self.metrics.disk.timed(|| self.persister.persist(batch));
         let done = done.map_err(|error| self.write_failed(&error))?;
-        if let Some(anchor) = self.persister.take_anchor() {
-            history_file::bind(&self.server, Some(anchor)).map_err(|error| self.write_failed(&error))?;
+        // Logging must go on if only `dataDir` fails. The previous anchor holds until its log is purged.
+        if let Some(Err(error)) = self.persister.take_anchor().map(|new| history_file::bind(&self.server, Some(new))) {
+            tracing::warn!("cannot record the new transaction log in .history: {error}");
         }
         let appends = batch.iter().filter(|request| matches!(request, Persist::Append { .. })).count() as u64;
         if appends > 0 {
