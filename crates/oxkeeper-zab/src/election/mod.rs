@@ -392,7 +392,7 @@ impl Election {
         looking.proposal = vote;
         looking.patience.stop();
         // A server with an untrusted database (EL036) and an observer (EL035) do not count their own vote.
-        if vote != Vote::ABSTAIN && vote != Vote::NOBODY && self.electorate.is_voter(self.electorate.me()) {
+        if vote.zxid != Zxid::NONE && vote != Vote::NOBODY && self.electorate.is_voter(self.electorate.me()) {
             looking.in_round.cast(self.electorate.me(), Ballot::looking(vote, self.round));
         }
         self.notify_all(out);
