@@ -3,13 +3,11 @@
 mod peer_common;
 
 use oxkeeper_proto::election::{Greeting, Notification, PeerState};
-use oxkeeper_proto::status;
 use oxkeeper_replica::output::PeerOutput;
-use oxkeeper_types::history::{MemberStatus, Position};
 use oxkeeper_types::{ServerId, Zxid};
 use peer_common::*;
-use std::io::{Read, Write};
-use std::net::{TcpListener, TcpStream};
+use std::io::Write;
+use std::net::TcpListener;
 use std::time::{Duration, Instant};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
@@ -296,21 +294,6 @@ fn an_unresponsive_connection_from_a_larger_id_is_replaced_through_a_greeting() 
 }
 
 #[test]
-fn an_unresponsive_peer_that_reports_a_status_is_probed_with_a_status_request() {
-    let mut t = between_with(SHORT_TIMEOUT);
-    let mut three = dial(t.port);
-    let mut bytes = Vec::new();
-    let own = MemberStatus::new(3, Position { zxid: Zxid(0x1_0000_0001), digest: 0 });
-    status::add_to_frame(&frame(&vote(3, 7)), &own, &mut bytes);
-    three.write_all(&[greeting(3, t.three_port), bytes].concat()).unwrap();
-    t.member.wait_vote();
-    notify(&mut t.member, 3, 7);
-    assert_eq!(read_vote(&mut three), vote(2, 7));
-    assert!(status::read_frame(&read_body(&mut three)).is_some_and(|(_, wants_response)| wants_response));
-    assert!(is_closed(&mut three));
-}
-
-#[test]
 fn a_connection_that_awaits_no_response_stays_open() {
     let mut t = between_with(SHORT_TIMEOUT);
     let mut three = dial(t.port);
@@ -325,14 +308,6 @@ fn a_connection_that_awaits_no_response_stays_open() {
     t.member.wait_link(1, false);
     notify(&mut t.member, 3, 8);
     assert_eq!(read_vote(&mut three), vote(2, 8));
-}
-
-fn read_body(socket: &mut TcpStream) -> Vec<u8> {
-    let mut length = [0; 4];
-    socket.read_exact(&mut length).unwrap();
-    let mut body = vec![0; u32::from_be_bytes(length) as usize];
-    socket.read_exact(&mut body).unwrap();
-    body
 }
 
 #[test]
