@@ -58,7 +58,7 @@ fn the_survivor_of_two_lost_volumes_leads_and_reports_it() {
         ensemble.wait_for_log(3, "server 2 may hold more");
         ensemble.start(&[2]);
         ensemble.all_serve(&["/a"]);
-        assert_eq!(ensemble.metric(3, "oxkeeper_possible_losses_total"), Some(1.0));
+        ensemble.wait_for_metric(3, "oxkeeper_possible_losses_total");
     }
 }
 

@@ -73,6 +73,8 @@ pub(crate) struct Admission {
     with_vote: Option<(ServerId, MemberStatus)>,
     with_handshake: Option<(LinkId, MemberStatus)>,
     verdict: Verdict,
+    /// [`Verdict::may_lose`] when this server was elected. Its learners are repaired by the time it serves.
+    may_have_lost: bool,
     leader: Option<ServerId>,
     is_serving: bool,
     /// The servers that have connected since this one was elected.
@@ -111,6 +113,7 @@ impl Admission {
             with_vote: None,
             with_handshake: None,
             verdict: Verdict::default(),
+            may_have_lost: false,
             leader: None,
             is_serving: false,
             learners: Servers::new(),
@@ -194,10 +197,11 @@ impl Admission {
             self.learners.clear();
         }
         if !self.is_serving {
+            self.may_have_lost = self.verdict.may_lose;
             return;
         }
         let actions = &mut cx.signals.admission.actions;
-        if self.verdict.may_lose && self.leader == Some(self.me) {
+        if (std::mem::take(&mut self.may_have_lost) || self.verdict.may_lose) && self.leader == Some(self.me) {
             let text = format!(
                 "this server leads with the data up to zxid {}. Later writes may have been lost with the data of other \
                  servers, or were given up by the operator",
