@@ -135,6 +135,7 @@ class Prometheus(launcher.Process):
         self.port, self.exporter = port, exporter
         # Only the durations shrink; rules.yml tests the real ones.
         rules = RULES.replace("> 5 * 60", "> 2")
+        rules = rules.replace("offset 1h", "offset 5s")
         (self.dir / "alerts.yml").write_text(re.sub(r"\[\d+[mh]\]", "[5s]", re.sub(r"for: \w+", "for: 1s", rules)))
         config = re.search(r"```yaml\n(.*?)```", GUIDE, re.DOTALL)[1]
         for server in servers:

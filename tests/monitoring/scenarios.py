@@ -242,6 +242,22 @@ def standalone_run(e):
     e.expect_once(diverge, Diverged=e.follower, DataReplaced=e.follower)
 
 
+def two_lost_volumes(e):
+    def lose():
+        # A tree that never had a user's node has nothing to lose.
+        session = Session(e.leader)
+        session.create_ephemeral(b"/at-risk")
+        session.close()
+        for server in (e.follower, e.other):
+            server.stop()
+            for name in ("data", "datalog"):
+                (server.dir / name / "version-2").rename(server.dir / name / "lost")
+        e.follower.start()
+        e.other.start()
+
+    e.expect_once(lose, PossibleDataLoss=e.leader)
+
+
 def every_alert_fired_and_is_documented(e):
     names = set(re.findall(r"- alert: (\w+)", RULES))
     assert e.fired == names, f"never fired: {names - e.fired}"
@@ -264,6 +280,7 @@ SCENARIOS = [
     foreign_volume,
     standalone_run,
     lost_follower_quorum_and_files,
+    two_lost_volumes,
     every_alert_fired_and_is_documented,
 ]
 
