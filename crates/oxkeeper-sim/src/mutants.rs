@@ -50,7 +50,7 @@ mutants! {
     HistoryWithHole = "history-with-hole", "a learner is sent the log without its second transaction", "4925", 19;
     DiffForSnapshot = "diff-for-snapshot", "a learner that needs a snapshot gets an empty DIFF", "4352", 2;
     RecoveryForgets = "recovery-forgets", "a start drops the last transaction of the log", "4685", 4;
-    EmptyLogRefused = "empty-log-refused", "a log with an incomplete header fails the start", "1621, 2332", 33;
+    EmptyLogRefused = "empty-log-refused", "a log with an incomplete header fails the start", "1621, 2332", 1104;
     LongRecordRefused = "long-record-refused", "the log is read back with a smaller limit than it is written with", "pravega 477", 2;
     WatchAfterReply = "watch-after-reply", "responses overtake earlier watch events", "etcd 15220", 1;
     EventLost = "event-lost", "every twentieth watch event is lost", "etcd 17529", 2;
