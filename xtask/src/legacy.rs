@@ -23,7 +23,7 @@ pub fn check(root: &Path) -> Vec<String> {
 }
 
 fn check_file(file: &str, text: &str) -> Vec<String> {
-    if ["/src/legacy.rs", "/src/legacy/", "/tests/legacy"].iter().any(|part| file.contains(part)) {
+    if ["/src/legacy.rs", "/src/legacy/", "/tests/legacy.rs"].iter().any(|part| file.contains(part)) {
         return Vec::new();
     }
     let lines: Vec<&str> = text.lines().map(|line| line.split("//").next().unwrap_or(line).trim()).collect();

@@ -215,6 +215,19 @@ mod tests {
         }
     }
 
+    /// ZooKeeper accepts that much, whatever its `jute.maxbuffer`.
+    #[test]
+    fn a_handshake_with_six_voters_fits_into_one_kib() {
+        let mut status = largest();
+        status.directories.retain(|voter, _| voter.0 < 6);
+        let info =
+            LearnerInfo { server: Some(ServerId(2)), protocol_version: LEARNER_PROTOCOL, config_version: Zxid(1) };
+        let (packet, mut bytes) = (Packet::FollowerInfo { accepted_epoch: Epoch(4), info }, Vec::new());
+        write_handshake(&packet, &status, &mut bytes);
+        let consumed = bytes.len();
+        assert_eq!(quorum::read(&bytes.into(), 1024), Ok(PacketRead::Whole { packet, consumed }));
+    }
+
     #[test]
     fn a_notification_reads_the_same_with_and_without_a_status() {
         let (state, leader, config) = (PeerState::Leading, ServerId(1), Some("version=0".to_owned()));

@@ -1,6 +1,8 @@
 //! The released names still compile and reach their replacements.
 #![allow(deprecated)]
 
+#[path = "legacy/decision.rs"]
+mod decision;
 mod server;
 
 use oxkeeper_storage::last_synced::LastSynced;

@@ -9,6 +9,7 @@ mod caches;
 mod check;
 mod client;
 mod disk_life;
+mod election_probe;
 mod ensemble;
 mod ensemble_settings;
 mod entrypoint;

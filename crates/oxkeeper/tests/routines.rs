@@ -59,6 +59,7 @@ fn the_survivor_of_two_lost_volumes_leads_and_reports_it() {
         ensemble.start(&[2]);
         ensemble.all_serve(&["/a"]);
         ensemble.wait_for_metric(3, "oxkeeper_possible_losses_total");
+        assert_eq!(ensemble.metric(3, "oxkeeper_possible_losses_total"), Some(1.0));
     }
 }
 

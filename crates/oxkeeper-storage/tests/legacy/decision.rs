@@ -1,5 +1,4 @@
 //! The released functions of `recovery::decision` still give the same results.
-#![allow(deprecated)]
 
 use oxkeeper_storage::recovery::decision::DataState::*;
 use oxkeeper_storage::recovery::decision::*;

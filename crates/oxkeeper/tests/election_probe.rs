@@ -1,0 +1,51 @@
+//! How a server checks an election connection that has gone silent.
+
+use crate::processes::*;
+use crate::scripted::SCRIPTED;
+use oxkeeper_proto::election::{Greeting, Notification, PeerState};
+use oxkeeper_proto::status;
+use oxkeeper_types::history::{MemberStatus, Position};
+use oxkeeper_types::{Epoch, ServerId, Zxid};
+use std::io::{ErrorKind, Read, Write};
+use std::net::TcpStream;
+use std::time::Instant;
+
+/// `None` once the server has closed the connection.
+fn read_body(socket: &mut TcpStream) -> Option<Vec<u8>> {
+    let mut length = [0; 4];
+    if let Err(error) = socket.read_exact(&mut length) {
+        assert!(matches!(error.kind(), ErrorKind::UnexpectedEof | ErrorKind::ConnectionReset), "{error}");
+        return None;
+    }
+    let mut body = vec![0; u32::from_be_bytes(length) as usize];
+    socket.read_exact(&mut body).unwrap();
+    Some(body)
+}
+
+#[test]
+fn an_unresponsive_peer_that_reports_a_status_is_probed_with_a_status_request() {
+    let mut trio = Trio::new("election-probe", |_, text, _| text + "quorumCnxnTimeoutMs=4000\n");
+    trio.start_again(1);
+    eventually("it responds", || trio.ask(1, "ruok") == "imok");
+
+    // It abstains, so the server keeps looking and has no other reason to request a status.
+    let (leader, state, peer_epoch) = (ServerId(SCRIPTED as i64), PeerState::Looking, Epoch(0));
+    let (mut vote, mut bytes) = (Vec::new(), Vec::new());
+    Notification { state, leader, zxid: Zxid::NONE, round: 1, peer_epoch, version: 2, config: Some(String::new()) }
+        .write_frame(&mut vote);
+    Greeting { server: leader, addresses: vec!["127.0.0.1:1".into()] }.write(&mut bytes);
+    status::add_to_frame(&vote, &MemberStatus::new(3, Position { zxid: Zxid::ZERO, digest: 0 }), &mut bytes);
+    let mut socket = TcpStream::connect(("127.0.0.1", trio.peer_port(1, true))).unwrap();
+    socket.set_read_timeout(Some(PATIENCE)).unwrap();
+    socket.write_all(&bytes).unwrap();
+
+    let (started, mut requests) = (Instant::now(), 0);
+    while let Some(body) = read_body(&mut socket) {
+        assert!(started.elapsed() < PATIENCE, "the connection stays open");
+        match status::read_frame(&body) {
+            Some((_, wants_response)) => requests += usize::from(wants_response),
+            None => assert_eq!(Notification::read(&body).unwrap().unwrap().leader, ServerId(1)),
+        }
+    }
+    assert_eq!(requests, 1);
+}
