@@ -1,8 +1,8 @@
 //! Tells the operator why a server has no leader, and which command would change that.
 
-use super::lineage::{Relation, may_join, rank, relation};
+use super::lineage::{Relation, ends_standalone, may_join, rank, relation};
 use super::verdict::{Evidence, Servers, Verdict};
-use oxkeeper_types::history::{MemberStatus, TermKind};
+use oxkeeper_types::history::MemberStatus;
 use oxkeeper_types::{ServerId, Zxid};
 use oxkeeper_zab::Participation::Abstainer;
 
@@ -70,9 +70,9 @@ pub(super) fn advise(
             list(&absent)
         )));
     }
-    let present = statuses.keys().chain(evidence.opaque.keys()).copied();
-    let voting = present.clone().filter(|id| verdict.part(*id) != Abstainer).collect();
-    if !is_idle && ((evidence.is_quorum)(&voting) || !(evidence.is_quorum)(&present.collect())) {
+    let present = evidence.present();
+    let voting = present.iter().copied().filter(|id| verdict.part(*id) != Abstainer).collect();
+    if !is_idle && ((evidence.is_quorum)(&voting) || !(evidence.is_quorum)(&present)) {
         return None;
     }
     // It has not restarted by itself.
@@ -105,8 +105,7 @@ pub(super) fn advise(
         0 => "a server has run standalone".to_owned(),
         _ => format!("the data of {} was lost or replaced", list(&verdict.doubtful)),
     };
-    let ran_standalone = |status: &&MemberStatus| status.terms.last().is_some_and(|t| t.kind == TermKind::Standalone);
-    ((!verdict.doubtful.is_empty() || statuses.values().any(ran_standalone)) && !absent.is_empty()).then(|| {
+    ((!verdict.doubtful.is_empty() || statuses.values().copied().any(ends_standalone)) && !absent.is_empty()).then(|| {
         Advice::Waiting(format!(
             "{cause}, and {} may hold more than the others. Start or repair what is missing. If it is lost for good, \
              run {} on server {}",

@@ -3,11 +3,11 @@
 //! A digest mismatch does not show which server is wrong. So the server that detects one requests the statuses of all
 //! voters, and [`audit`] decides. The request makes them compare too, which is how a leader finds out.
 
-use super::ledger::position_of;
+use super::ledger::{checkpoints_of, position_of};
 use super::verdict::Servers;
 use oxkeeper_tree::Tree;
+use oxkeeper_types::history::MemberStatus;
 use oxkeeper_types::history::audit::{Audit, Digests, agrees, audit};
-use oxkeeper_types::history::{MemberStatus, Position};
 use oxkeeper_types::{Epoch, Millis, ServerId};
 use std::collections::BTreeMap;
 
@@ -96,8 +96,7 @@ impl Auditor {
         }
         let (began, reported) = self.current.as_ref()?;
         let (is_late, is_overdue) = (now - *began > WITHHOLD_MAX, now - *began > RESPONSE_MAX);
-        let log = tree.digest_log().map(|(zxid, digest)| Position { zxid, digest });
-        let own: Vec<_> = log.chain([position_of(tree)]).collect();
+        let own: Vec<_> = checkpoints_of(tree).chain([position_of(tree)]).collect();
         let mut digests = Digests {
             me: panel.me,
             own: &own,

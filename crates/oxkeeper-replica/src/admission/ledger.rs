@@ -67,6 +67,11 @@ pub(super) fn position_of(tree: &Tree) -> Position {
     Position { zxid: tree.last_processed(), digest: tree.digest() }
 }
 
+/// The digests that the tree has recorded, oldest first.
+pub(super) fn checkpoints_of(tree: &Tree) -> impl Iterator<Item = Position> {
+    tree.digest_log().map(|(zxid, digest)| Position { zxid, digest })
+}
+
 impl Ledger {
     pub fn new(setup: &AdmissionSetup, current_epoch: Epoch) -> Ledger {
         Ledger {
@@ -107,7 +112,7 @@ impl Ledger {
         status.last_change = if last > applied { last } else { tree.last_change().min(last) };
         (status.last_logged, status.committed) = (last, self.committed.min(last));
         status.terms.clone_from(&record.terms);
-        status.checkpoints = tree.digest_log().map(|(zxid, digest)| Position { zxid, digest }).collect();
+        status.checkpoints = checkpoints_of(tree).collect();
         status.checkpoints.drain(..status.checkpoints.len().saturating_sub(CHECKPOINTS_MAX));
         status
     }

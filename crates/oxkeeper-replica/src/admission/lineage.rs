@@ -84,6 +84,11 @@ pub(super) fn rank(member: &MemberStatus) -> (Epoch, Zxid, bool) {
     (epoch, member.last_logged, !member.is_degraded)
 }
 
+/// Whether the member's last run was as a standalone server.
+pub(super) fn ends_standalone(member: &MemberStatus) -> bool {
+    member.terms.last().is_some_and(|term| term.kind == TermKind::Standalone)
+}
+
 /// How `a` relates to `b`. Swapping them swaps [`Relation::Ahead`] and [`Relation::Behind`].
 pub(super) fn relation(a: &MemberStatus, b: &MemberStatus) -> Relation {
     if a.is_degraded || b.is_degraded {

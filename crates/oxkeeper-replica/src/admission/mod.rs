@@ -309,7 +309,8 @@ impl Admission {
             opaque: opaque.map(|(id, peer)| (*id, peer.epoch.unwrap_or_default())).collect(),
         };
         let verdict = verdict::judge(&evidence);
-        let advice = advice::advise(self.me, own, &evidence, &verdict, &self.config_file).filter(|_| !self.is_serving);
+        let advice =
+            if self.is_serving { None } else { advice::advise(self.me, own, &evidence, &verdict, &self.config_file) };
         let serving = evidence.statuses.iter().filter(|(_, status)| status.is_serving).map(|(id, _)| *id);
         // A decision that cannot take effect now must not depose that quorum at its next election.
         self.ledger.record.is_chosen &= !quorums.contains(&serving.collect());

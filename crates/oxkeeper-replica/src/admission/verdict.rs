@@ -1,8 +1,8 @@
 //! The rule that decides which history wins: one function of the statuses of the voters that are present. Members with
 //! the same evidence therefore agree. `docs/ZAB.md` gives the argument.
 
-use super::lineage::{Relation, leads, rank, relation, shared_until};
-use oxkeeper_types::history::{MemberStatus, TermKind};
+use super::lineage::{Relation, ends_standalone, leads, rank, relation, shared_until};
+use oxkeeper_types::history::MemberStatus;
 use oxkeeper_types::{Epoch, ServerId, Zxid};
 use oxkeeper_zab::Participation;
 use std::collections::{BTreeMap, BTreeSet};
@@ -16,6 +16,12 @@ pub(super) struct Evidence<'a> {
     pub statuses: BTreeMap<ServerId, &'a MemberStatus>,
     /// ZooKeeper and release 0.1.0 report no status. This is the highest epoch that their votes allow.
     pub opaque: BTreeMap<ServerId, Epoch>,
+}
+
+impl Evidence<'_> {
+    pub fn present(&self) -> Servers {
+        self.statuses.keys().chain(self.opaque.keys()).copied().collect()
+    }
 }
 
 /// The default leaves the election to Zab.
@@ -40,7 +46,7 @@ impl Verdict {
 }
 
 pub(super) fn judge(evidence: &Evidence) -> Verdict {
-    let present: Servers = evidence.statuses.keys().chain(evidence.opaque.keys()).copied().collect();
+    let present = evidence.present();
     let doubtful: Servers = present.iter().copied().filter(|id| is_doubtful(evidence, *id)).collect();
     let histories = Comparison::new(evidence, &doubtful);
     let (trusted, is_quorum) = (&present - &doubtful, evidence.is_quorum);
@@ -127,13 +133,11 @@ impl<'a> Comparison<'a> {
     fn new(evidence: &Evidence<'a>, doubtful: &Servers) -> Comparison<'a> {
         let Evidence { voters, is_quorum, statuses, .. } = evidence;
         // No quorum took part in a standalone run, so the tail that it overlaps may have been on any voter that is absent or replaced.
-        let is_standalone =
-            |status: &&MemberStatus| status.terms.last().is_some_and(|t| t.kind == TermKind::Standalone);
-        let any_standalone = statuses.values().any(is_standalone);
+        let any_standalone = statuses.values().copied().any(ends_standalone);
         let complete = |member: &MemberStatus| {
             let held = |id: &ServerId| {
                 let shown = statuses.get(id).and_then(|holder| shared_until(member, holder));
-                let may_hold = (shown.is_none() || doubtful.contains(id)) && any_standalone && !is_standalone(&member);
+                let may_hold = (shown.is_none() || doubtful.contains(id)) && any_standalone && !ends_standalone(member);
                 if may_hold { shared_until(member, member) } else { shown }
             };
             let held: Vec<(ServerId, Zxid)> = voters.iter().filter_map(|id| Some((*id, held(id)?))).collect();
