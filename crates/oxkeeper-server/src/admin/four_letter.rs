@@ -25,7 +25,7 @@ pub fn answer(reporter: &Reporter, info: &ServerInfo, word: Word, mask: Option<i
         return format!("{} is not executed because it is not in the whitelist.\n", word.text());
     }
     let mut response = answer_unlisted(reporter, info, word, mask);
-    // Only a member that abstains has advice. It follows ZooKeeper's text, which scripts search for.
+    // The advice follows ZooKeeper's text, which scripts search for.
     if matches!(word, Word::Srvr | Word::Stat) && (!reporter.is_serving() || reporter.mode() == Mode::ReadOnly) {
         let advice = lock(&reporter.serving.history.member.advice);
         response.extend(advice.iter().flat_map(|advice| advice.lines()).map(|line| format!("Advice: {line}\n")));
