@@ -264,6 +264,16 @@ impl Follower {
         self.serves().then(|| self.suspicion.next_probe_at(core, self.heard))
     }
 
+    /// Whether `voter` is being probed about a silent leader.
+    pub fn is_probing(&self, voter: ServerId) -> bool {
+        voter != self.leader && self.suspicion.has_probed()
+    }
+
+    /// Whether this server has elected `leader`, and is not synchronising yet.
+    pub fn is_joining(&self, leader: ServerId) -> bool {
+        leader == self.leader && matches!(self.phase, Phase::Dialling | Phase::Discovery(_))
+    }
+
     /// Handles a voter's election notification.
     pub fn on_peer_state(
         &mut self,

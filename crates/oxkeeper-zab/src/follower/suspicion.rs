@@ -38,6 +38,10 @@ impl Suspicion {
         self.probed = Some(now);
     }
 
+    pub(super) fn has_probed(&self) -> bool {
+        self.probed.is_some()
+    }
+
     /// Returns whether a quorum has lost the leader. Never true before the first probe: a process that was paused may still
     /// have unread packets from the leader.
     pub(super) fn on_peer_state(

@@ -451,6 +451,34 @@ fn follower_leaves_leader_that_quorum_suspects() {
 }
 
 #[test]
+fn a_probe_is_repeated_on_a_new_election_connection() {
+    let mut f = Bench::following(1, 3);
+    let probes = |f: &mut Bench, peer| {
+        let outputs = f.outputs(Input::ElectionLink { peer: ServerId(peer), up: true });
+        outputs.iter().filter(|output| matches!(output, crate::Output::Ask { to, .. } if to.0 == peer)).count()
+    };
+    assert_eq!(probes(&mut f, 2), 0, "the leader is not suspected");
+    f.pass(2_500);
+    assert_eq!([probes(&mut f, 2), probes(&mut f, 3)], [1, 0]);
+}
+
+#[test]
+fn a_learner_leaves_a_candidate_that_has_joined_a_later_round() {
+    let mut f = Bench::new(1, crate::testing::durable(3));
+    f.elect(3);
+    let round = f.zab.report().election_round;
+    let mut vote = |from, round| {
+        let (from, state, peer_epoch) = (ServerId(from), PeerState::Looking, Epoch(1));
+        let notification =
+            Notification { state, leader: from, zxid: z(1, 3), round, peer_epoch, version: 2, config: None };
+        f.step(Input::Notification { from, notification })
+    };
+    assert!(vote(3, round).is_empty(), "it is still counting");
+    assert!(vote(2, round + 1).is_empty());
+    assert_eq!(vote(3, round + 1), ["looking"]);
+}
+
+#[test]
 fn lone_suspicion_waits_for_sync_limit() {
     let mut f = Bench::following(1, 3);
     f.pass(2_500);

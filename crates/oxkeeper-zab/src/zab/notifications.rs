@@ -5,7 +5,7 @@ use oxkeeper_types::{Millis, ServerId, Zxid};
 
 use super::{Role, Zab};
 use crate::core::Verdict;
-use crate::output::Output;
+use crate::output::{LinkEnd, Output};
 
 impl Zab {
     /// Whether this server's election cannot replace `leader`, because too many voters still follow it or refuse connections.
@@ -23,6 +23,9 @@ impl Zab {
     pub(super) fn on_election_link(&mut self, now: Millis, peer: ServerId, is_up: bool, out: &mut Vec<Output>) {
         if !is_up {
             self.core.probers.remove(&peer);
+        } else if matches!(&self.role, Role::Following(follower) if follower.is_probing(peer)) {
+            // A probe is dropped without a connection, and the voters that did get theirs are leaving already.
+            self.core.election.ask(|voter| voter == peer, out);
         }
         let elected = self.core.election.on_link(now, peer, is_up, out);
         self.on_elected(now, elected, out);
@@ -60,6 +63,12 @@ impl Zab {
                 if is_probe && previous.is_some_and(|theirs| theirs != from) {
                     self.core.election.ask(|voter| voter == from, out);
                 }
+            }
+            // The candidate has moved on to a later round, in which it needs this server's vote.
+            Role::Following(follower)
+                if is_looking && !is_probe && round > self.core.election.round() && follower.is_joining(from) =>
+            {
+                self.end_role(now, LinkEnd::RoleOver, out);
             }
             Role::Following(follower) if self.core.quorums().is_voter(from) => {
                 let verdict = follower.on_peer_state(&self.core, now, from, is_looking, leader);
