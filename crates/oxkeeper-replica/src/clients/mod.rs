@@ -274,7 +274,10 @@ impl Clients {
         if is_client && (self.is_holding() || !self.held.is_empty()) {
             match &input {
                 Input::Connect { conn, request } => self.limit_wait(*conn, Millis(request.timeout_ms.into()), now),
-                Input::Disconnected { conn } => drop(self.held.cancel_handshake(*conn)),
+                Input::Disconnected { conn } => {
+                    self.held.cancel_handshake(*conn);
+                    self.resumptions.cancel(*conn);
+                }
                 _ => {}
             }
             self.hold(input);

@@ -18,6 +18,13 @@ pub(super) struct Resumptions {
     waiting: BTreeMap<SessionId, (Handshake, Zxid)>,
 }
 
+impl Resumptions {
+    /// A closed connection must not be established, nor renew its session, when the hold ends.
+    pub fn cancel(&mut self, conn: ConnId) {
+        self.waiting.retain(|_, (handshake, _)| handshake.conn != conn);
+    }
+}
+
 impl Clients {
     /// Establishes the connection once the session has no write in flight. `last_write` is the last one that is proposed.
     pub(super) fn establish_in_order(

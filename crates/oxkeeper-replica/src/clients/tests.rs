@@ -292,6 +292,19 @@ fn abandoned_or_overdue_handshake_is_not_replayed() {
 }
 
 #[test]
+fn waiting_connection_that_closes_in_a_suspension_is_not_established() {
+    let mut follower = Follower::new();
+    follower.submit(1, 5);
+    follower.connect(2);
+    assert_eq!(follower.revalidated(true), ["respond 2"]);
+    follower.suspend();
+    assert!(follower.is_held(Input::Disconnected { conn: ConnId(2) }));
+    follower.enter(FOLLOWING);
+    assert!(!follower.resume().contains(&"establish 2".into()));
+    assert_eq!(follower.released(), ["disconnected 2"]);
+}
+
+#[test]
 fn suspended_connection_closes_after_a_quarter_of_its_timeout() {
     let mut follower = Follower::new();
     follower.suspend();
