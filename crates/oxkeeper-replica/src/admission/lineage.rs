@@ -125,10 +125,12 @@ fn without_common_term(a: &MemberStatus, b: &MemberStatus) -> Relation {
         return Relation::Shared;
     }
     if either(|restored, other| is_restore_of(restored, other) && !other.is_empty) {
-        return Relation::Forked;
+        // A learner installs the restored snapshot before it stores the identity.
+        let is_copy = a.last_logged == b.last_logged && a.confirmed().is_some() != b.confirmed().is_some();
+        return if is_copy { decided_by(is_restore_of(a, b).cmp(&is_restore_of(b, a))) } else { Relation::Forked };
     }
     if a.is_empty != b.is_empty && !has_same_id {
-        return decided_by(b.is_empty.cmp(&a.is_empty));
+        return if either(may_have_dropped) { Relation::Shared } else { decided_by(b.is_empty.cmp(&a.is_empty)) };
     }
     let (Some(of_a), Some(of_b)) = (a.confirmed(), b.confirmed()) else {
         let is_stranger = |ahead: &MemberStatus, known: &MemberStatus| {
@@ -150,6 +152,13 @@ fn without_common_term(a: &MemberStatus, b: &MemberStatus) -> Relation {
             (extends_b, extends_a) => decided_by(extends_b.cmp(&extends_a)),
         },
     }
+}
+
+/// Whether `empty` may continue the history of `other` without its nodes, which were never committed. ZooKeeper leaves no
+/// terms that would show it. An ensemble that Oxkeeper has started on empty volumes has its origin in epoch 0.
+fn may_have_dropped(empty: &MemberStatus, other: &MemberStatus) -> bool {
+    let began_in_zookeeper = empty.identity.is_none_or(|identity| identity.origin.zxid.epoch() > Epoch(0));
+    empty.is_empty && began_in_zookeeper && other.identity.is_none() && empty.current_epoch > other.current_epoch
 }
 
 pub(super) fn is_other_cluster(a: &MemberStatus, b: &MemberStatus) -> bool {
