@@ -1,12 +1,14 @@
-//! Keeps `.history` in step with the data files. It runs on the disk thread.
+//! Keeps `.history` in step with the data files.
 
 use crate::shared::history::StorageContext;
 use crate::util::lock::lock;
+use oxkeeper_machine::sync::atomic::Ordering::SeqCst;
 use oxkeeper_replica::admission_io::{Record, Store};
 use oxkeeper_storage::StorageResult;
 use oxkeeper_storage::recovery::anchor::Anchor;
 use oxkeeper_storage::recovery::degraded;
 use oxkeeper_storage::recovery::identity::HistoryRecord;
+use oxkeeper_types::Zxid;
 
 pub(super) fn record_of(stored: &HistoryRecord) -> Record {
     let mut record = Record::default();
@@ -36,8 +38,16 @@ pub(super) fn bind(server: &StorageContext, anchor: Option<Anchor>) -> StorageRe
     change(server, |stored| stored.anchor = anchor)
 }
 
+/// Call it before writing the snapshot at `zxid`, and without the lock on the files, which a purge may need meanwhile.
+pub(super) fn before_snapshot(server: &StorageContext, zxid: Zxid) -> StorageResult<()> {
+    if server.history.synced.load(SeqCst) >= zxid.0 {
+        return Ok(());
+    }
+    change(server, |stored| stored.snapshot_ahead = Some(zxid))
+}
+
 fn change(server: &StorageContext, change: impl FnOnce(&mut HistoryRecord)) -> StorageResult<()> {
-    let stored = &server.history.member.stored;
+    let (stored, _storing) = (&server.history.member.stored, lock(&server.history.member.storing));
     let Some(before) = lock(stored).clone() else { return Ok(()) };
     let mut record = before.clone();
     change(&mut record);
@@ -46,4 +56,56 @@ fn change(server: &StorageContext, change: impl FnOnce(&mut HistoryRecord)) -> S
         *lock(stored) = Some(record);
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::persistence::recovery::{Loaded, load_and_classify};
+    use crate::shared::history::History;
+    use crate::shared::state::SharedState;
+    use oxkeeper_config::{Inputs, MainSource, ServerConfig};
+    use oxkeeper_machine::sync::Arc;
+    use oxkeeper_proto::txn::{Txn, TxnEntry, TxnHeader};
+    use oxkeeper_storage::fault_disk::FaultDisk;
+    use oxkeeper_storage::names::list_logs;
+    use oxkeeper_storage::snapshot::write_frozen;
+    use oxkeeper_types::persist::Persist;
+    use oxkeeper_types::{Epoch, SessionId};
+
+    /// Restarts a member whose snapshot is ahead of its log. Returns whether it has kept its directory ID.
+    fn keeps_its_record(is_own_snapshot: bool) -> bool {
+        let main = MainSource::File { path: "test.cfg".into(), text: "clientPort=0\ndataDir=/data\n".into() };
+        let config = ServerConfig::load(&Inputs { main, ..Inputs::default() }, &|_| None, &mut |_| Ok(None)).unwrap();
+        let (mut files, disk) = (crate::settings::files(&config, 7), Arc::new(FaultDisk::new()));
+        files.recover.epochs = true;
+        let (Loaded { mut state, mut persister, .. }, first) = load_and_classify(disk.clone(), &files, None).unwrap();
+        let zxid = |counter| Zxid::new(Epoch(0), counter);
+        for counter in 1..=3 {
+            let header = TxnHeader { session: SessionId(1), cxid: 0, zxid: zxid(counter), time: 0 };
+            let (entry, mut txn) = (TxnEntry { header, txn: Txn::Error { code: -1 }, digest: None }, Vec::new());
+            entry.write(&mut txn);
+            state.tree.apply(&entry, &mut Vec::new());
+            if counter == 1 {
+                persister.persist(&[Persist::Append { zxid: zxid(1), txn: txn.into() }]).unwrap();
+            }
+        }
+        write_frozen(disk.clone(), &files.dirs, &mut state.tree, &files.snapshot).unwrap();
+        let (handover, history) = (Arc::new(SharedState::new(state)), Arc::new(History::default()));
+        *lock(&history.member.stored) = Some(first.history.clone());
+        history.synced.store(zxid(1).0, SeqCst);
+        let server = StorageContext { handover, history, disk: disk.clone(), files };
+        bind(&server, persister.take_anchor()).unwrap();
+        if is_own_snapshot {
+            before_snapshot(&server, zxid(3)).unwrap();
+        }
+        let (_, second) = load_and_classify(disk.clone(), &server.files, None).unwrap();
+        assert!(list_logs(&*disk, &server.files.dirs.logs).unwrap().is_empty(), "recovery moves the log aside");
+        second.history.directory == first.history.directory
+    }
+
+    #[test]
+    fn a_snapshot_ahead_of_the_log_voids_the_record_only_if_it_was_copied_in() {
+        assert_eq!([true, false].map(keeps_its_record), [true, false]);
+    }
 }

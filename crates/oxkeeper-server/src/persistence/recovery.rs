@@ -2,7 +2,7 @@
 
 use super::history_file::record_of;
 use crate::shared::options::FileOptions;
-use crate::util::command_target::command_target;
+use crate::util::command_target::{command_target, with_command_target};
 use crate::util::random;
 use oxkeeper_machine::sync::Arc;
 use oxkeeper_machine::time::{Duration, Instant};
@@ -16,7 +16,6 @@ use oxkeeper_storage::recovery::anchor::Anchor;
 use oxkeeper_storage::recovery::degraded::{lacks_logs, recover_and_classify};
 use oxkeeper_storage::recovery::gap::Hole;
 use oxkeeper_storage::recovery::identity::{self, HistoryRecord, PAIRING_FILE};
-use oxkeeper_storage::recovery::resolve::ZOO_CFG;
 use oxkeeper_storage::recovery::rollback::DataState;
 use oxkeeper_storage::{Disk, Persister, StorageResult, last_synced};
 use oxkeeper_types::{ServerId, Zxid};
@@ -121,7 +120,7 @@ fn load_history(
     // Release 0.1.1 would take an outdated list for a membership override.
     record.voters.clear();
     if !is_degraded {
-        record.anchor = Anchor::of_files(disk, dirs)?;
+        (record.anchor, record.snapshot_ahead) = (Anchor::of_files(disk, dirs)?, None);
     }
     if stored.as_ref() != Some(&record) || (!dirs.are_one() && !disk.exists(&dirs.logs.join(PAIRING_FILE))) {
         record.store(disk, dirs)?;
@@ -146,7 +145,7 @@ fn log_manual_recovery(disk: &Arc<dyn Disk>, files: &FileOptions, state: DataSta
             command_target()
         ),
         Err(refusal) => {
-            let refusal = refusal.to_string().replace(ZOO_CFG, command_target());
+            let refusal = with_command_target(&refusal.to_string());
             tracing::warn!("this server cannot recover without a leader: {refusal}")
         }
     }

@@ -137,6 +137,7 @@ enum SnapshotError {
 
 fn write_image(server: &StorageContext, serving: &ServerState, job: &Job) -> Result<PathBuf, SnapshotError> {
     let StorageContext { handover, history, disk, files } = server;
+    super::history_file::before_snapshot(server, job.zxid)?;
     let _files = history.own_files();
     let read = |visit: &mut dyn FnMut(&Tree)| {
         if serving.is_stopping() {

@@ -13,8 +13,10 @@ use std::fmt;
 
 #[derive(Default)]
 pub(crate) struct MemberHistory {
-    /// The content of `.history`. After the start, only the disk thread changes it.
+    /// The content of `.history`.
     pub stored: Mutex<Option<HistoryRecord>>,
+    /// Held while that file is written, so that readers of `stored` never wait for the disk.
+    pub storing: Mutex<()>,
     unstored: Mutex<VecDeque<Store>>,
     has_unstored: AtomicBool,
     /// What to send with each notification.

@@ -43,12 +43,15 @@ impl Anchor {
         }
     }
 
-    /// Whether the file is still there. Corruption is for recovery to judge.
-    pub(crate) fn holds(self, disk: &dyn Disk, dirs: &Dirs) -> StorageResult<bool> {
-        if self.checksum.is_none() {
-            return Ok(list_snapshots(disk, &dirs.snapshots)?.iter().any(|file| file.zxid == self.zxid));
+    /// Whether the file is still there, or a later snapshot up to `snapshot_ahead` has replaced it. Corruption is for
+    /// recovery to judge.
+    pub(crate) fn holds(self, disk: &dyn Disk, dirs: &Dirs, snapshot_ahead: Option<Zxid>) -> StorageResult<bool> {
+        if self.checksum.is_some() && disk.exists(&dirs.log_path(self.zxid)) {
+            return Ok(Anchor::of_log(disk, dirs, self.zxid)?.is_none_or(|found| found == self));
         }
-        Ok(disk.exists(&dirs.log_path(self.zxid))
-            && Anchor::of_log(disk, dirs, self.zxid)?.is_none_or(|found| found == self))
+        let snapshots = list_snapshots(disk, &dirs.snapshots)?;
+        let is_replaced =
+            snapshots.first().is_some_and(|file| file.zxid > self.zxid && Some(file.zxid) <= snapshot_ahead);
+        Ok(is_replaced || (self.checksum.is_none() && snapshots.iter().any(|file| file.zxid == self.zxid)))
     }
 }

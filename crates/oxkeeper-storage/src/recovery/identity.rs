@@ -31,6 +31,9 @@ pub struct HistoryRecord {
     pub server: Option<ServerId>,
     /// The rest is void if the files do not match this. `None` while they are being replaced, and from release 0.1.1.
     pub anchor: Option<Anchor>,
+    /// The last snapshot that was begun before the log had reached it. After a crash, recovery moves such a log aside, and
+    /// the snapshot stands in for the anchor.
+    pub snapshot_ahead: Option<Zxid>,
     pub identity: Option<Identity>,
     /// Stored ahead of each `currentEpoch`. A higher one in that file was written by another program, or copied in.
     pub epoch: Epoch,
@@ -70,7 +73,7 @@ impl HistoryRecord {
     /// Like [`HistoryRecord::load`], but without what the data files contradict.
     pub fn load_matching(disk: &dyn Disk, dirs: &Dirs) -> StorageResult<Option<HistoryRecord>> {
         let Some(record) = HistoryRecord::load(disk, &dirs.snapshots)? else { return Ok(None) };
-        let holds = record.anchor.map_or(Ok(true), |anchor| anchor.holds(disk, dirs))?;
+        let holds = record.anchor.map_or(Ok(true), |anchor| anchor.holds(disk, dirs, record.snapshot_ahead))?;
         Ok(Some(if holds { record } else { record.void() }))
     }
 
@@ -103,6 +106,7 @@ impl HistoryRecord {
             Some(checksum) => format!("log={:x}:{checksum:x}\n", zxid.0),
             None => format!("snapshot={:x}\n", zxid.0),
         }));
+        text.extend(self.snapshot_ahead.map(|zxid| format!("ahead={:x}\n", zxid.0)));
         text.extend(self.is_chosen.then_some("chosen=true\n"));
         text += &format!(
             "directory={directory:x}\nepoch={:x}\ncommitted={:x}\ntrusted={is_trusted}\nlogDir={has_log_dir}\n\
@@ -139,6 +143,7 @@ impl HistoryRecord {
             directory: number("directory")? as u64,
             server: number("server").map(ServerId),
             anchor: anchor.map(|(zxid, checksum)| Anchor { zxid: Zxid(zxid), checksum }),
+            snapshot_ahead: number("ahead").map(Zxid),
             identity: identity(),
             epoch: Epoch(number("epoch")?),
             committed: Zxid(number("committed")?),
