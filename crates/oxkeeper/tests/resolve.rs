@@ -67,6 +67,9 @@ fn post(port: u16, query: &str, login: &str) -> u16 {
 fn a_stopped_server_is_resolved_at_once() {
     let (mut trio, _) = ensemble("resolve-stopped");
     trio.kill(1);
+    std::fs::remove_dir_all(trio.data(1).join("version-2")).unwrap();
+    let report = String::from_utf8(try_sh(trio.dir(), "oxkeeper check zoo1.cfg").stdout).unwrap();
+    assert!(report.contains("--discard") && !report.contains("ZOO_CFG"), "{report}");
     sh(trio.dir(), "oxkeeper resolve --discard zoo1.cfg; ls txnlog1/version-2/replaced-*/log.*");
     trio.start_again(1);
     all_serve(&trio);

@@ -4,8 +4,10 @@ use super::report::Section;
 use oxkeeper_server::shared::options::FileOptions;
 use oxkeeper_server::storage::findings::{Finding, Weight};
 use oxkeeper_server::storage::frozen_view::freeze;
+use oxkeeper_server::storage::recovery::resolve::{ZOO_CFG, quoted_path};
 use oxkeeper_server::storage::{RealDisk, RecoverOptions, StorageError, recover_member};
 use oxkeeper_types::Zxid;
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -20,7 +22,7 @@ struct Outcome {
     repairs: Vec<Finding>,
 }
 
-pub fn check(files: &FileOptions, out: &mut Section) {
+pub fn check(files: &FileOptions, config: &Path, out: &mut Section) {
     let mut outcome = recover(files);
     for _ in 0..RETRIES {
         if !outcome.as_ref().is_ok_and(|outcome| outcome.repairs.is_empty() && !outcome.needs_peers) {
@@ -30,7 +32,10 @@ pub fn check(files: &FileOptions, out: &mut Section) {
     }
     let Outcome { last, nodes, needs_peers, repairs } = match outcome {
         Ok(outcome) => outcome,
-        Err(error) => return out.fail(format!("{error} (`oxkeeper verify` reports on each file)")),
+        Err(error) => {
+            let error = error.to_string().replace(ZOO_CFG, &quoted_path(config));
+            return out.fail(format!("{error} (`oxkeeper verify` reports on each file)"));
+        }
     };
     repairs.iter().for_each(|repair| out.warn(format!("a start would log: {}", repair.text)));
     let dir = files.dirs.snapshots.display();

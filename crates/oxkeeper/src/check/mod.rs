@@ -69,7 +69,7 @@ fn check_all(arguments: &CheckArguments, report: &mut Report) {
     let files = oxkeeper_server::settings::files(&config, oxkeeper_server::util::random::from_system());
     jvm::check(&config, &arguments.properties, &mut report.section("jvm"));
     host::check_permissions(&config, &files.dirs, settings.as_ref(), &mut report.section("permissions"));
-    data::check(&files, &mut report.section("data"));
+    data::check(&files, arguments.config.as_ref(), &mut report.section("data"));
     host::check_file_limit(&config, &mut report.section("limits"));
     host::check_free_space(&files, &mut report.section("disk"));
     // Last, because its result goes stale soonest.
