@@ -16,6 +16,8 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 const POLL_MS: u64 = 200;
 /// The most epochs that session expiries may exhaust during convergence, with a margin.
 const EPOCHS_IN_QUIET_MAX: usize = 5;
+/// Longer than any pause of a client between two connections.
+const RECONNECT_US_MAX: u64 = 3_000_000;
 /// The longest election back-off plus a synchronisation, in simulated milliseconds.
 const REJOIN_MS_MAX: u64 = 75_000;
 
@@ -119,6 +121,13 @@ impl World {
         // epoch.
         let mut since = self.now;
         for _ in 0..EPOCHS_IN_QUIET_MAX {
+            // A client sends no pings while it pauses before a dial, and that pause can exceed a short session timeout.
+            let limit = self.now + RECONNECT_US_MAX;
+            while !self.all_are_connected() && self.now < limit {
+                if !self.run_until(self.now + POLL_MS * 1000) {
+                    return;
+                }
+            }
             let (leaders, expired) = (self.check.counts.leaders, self.check.counts.expired);
             since = self.now;
             let us = (expiry * 12 / 10 + 3_000) * 1000;

@@ -168,7 +168,7 @@ impl World {
         self.hosts.iter().all(|host| host.running.as_ref().is_some_and(|running| is_serving(running.mode)))
     }
 
-    fn all_are_connected(&self) -> bool {
+    pub(crate) fn all_are_connected(&self) -> bool {
         self.clients.iter().all(|client| client.away || client.session.state().is_connected())
     }
 
