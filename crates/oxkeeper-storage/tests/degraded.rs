@@ -17,6 +17,7 @@ use oxkeeper_storage::recovery::resolve::{Decision, Request};
 use oxkeeper_storage::recovery::rollback::DataState;
 use oxkeeper_storage::scrub::{Pace, scrub};
 use oxkeeper_storage::{Dirs, Disk, Persister, StorageError, StorageResult, recover_member};
+use oxkeeper_types::history::{HistoryId, Position};
 use oxkeeper_types::persist::{Persist, Persisted};
 use oxkeeper_types::{Epoch, Millis, Zxid};
 use server::{Server, apply, has_nodes};
@@ -450,4 +451,15 @@ fn a_resolve_request_expires_and_is_taken_once() {
     request.report(&disk, &dirs, &Err("no".into())).unwrap();
     assert_eq!(other.take_outcome(&disk, &dirs).unwrap(), None);
     assert_eq!(request.take_outcome(&disk, &dirs).unwrap(), Some(Err("no".into())));
+}
+
+#[test]
+fn a_restored_identity_does_not_describe_files_from_before_the_restore() {
+    let server = member();
+    let origin = Position { zxid: Zxid(z(104, 0)), digest: 1 };
+    let id = HistoryId::restored(Some(HistoryId::new(7)), origin);
+    identity::write_restored(&server.disk, &server.dirs.snapshots, id, origin).unwrap();
+    let matching = HistoryRecord::load_matching(&server.disk, &server.dirs).unwrap();
+    let record = identity::reconcile(matching, &start(&server).unwrap(), &server.dirs, &mut || 1);
+    assert_eq!((record.identity, record.is_trusted), (None, false));
 }

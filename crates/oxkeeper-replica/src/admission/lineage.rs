@@ -125,9 +125,7 @@ fn without_common_term(a: &MemberStatus, b: &MemberStatus) -> Relation {
         return Relation::Shared;
     }
     if either(|restored, other| is_restore_of(restored, other) && !other.is_empty) {
-        // A learner installs the restored snapshot before it stores the identity.
-        let is_copy = a.last_logged == b.last_logged && a.confirmed().is_some() != b.confirmed().is_some();
-        return if is_copy { decided_by(is_restore_of(a, b).cmp(&is_restore_of(b, a))) } else { Relation::Forked };
+        return Relation::Forked;
     }
     if a.is_empty != b.is_empty && !has_same_id {
         return if either(may_have_dropped) { Relation::Shared } else { decided_by(b.is_empty.cmp(&a.is_empty)) };
@@ -158,7 +156,11 @@ fn without_common_term(a: &MemberStatus, b: &MemberStatus) -> Relation {
 /// terms that would show it. An ensemble that Oxkeeper has started on empty volumes has its origin in epoch 0.
 fn may_have_dropped(empty: &MemberStatus, other: &MemberStatus) -> bool {
     let began_in_zookeeper = empty.identity.is_none_or(|identity| identity.origin.zxid.epoch() > Epoch(0));
-    empty.is_empty && began_in_zookeeper && other.identity.is_none() && empty.current_epoch > other.current_epoch
+    // A later leader writes only after it has committed the history that it found.
+    let is_committed =
+        |(created, _): (Zxid, i64)| created <= other.committed || created.epoch() < other.last_logged.epoch();
+    let is_tail = other.identity.is_none() && !other.oldest_node.is_some_and(is_committed);
+    empty.is_empty && began_in_zookeeper && is_tail && empty.current_epoch > other.current_epoch
 }
 
 pub(super) fn is_other_cluster(a: &MemberStatus, b: &MemberStatus) -> bool {

@@ -156,19 +156,6 @@ fn a_restore_wins_only_with_a_quorum() {
 }
 
 #[test]
-fn a_learner_with_the_restored_snapshot_and_no_identity_is_behind() {
-    let (mut restored, mut learner) = (member(1, zxid(14, 6)), member(2, zxid(14, 6)));
-    let id = HistoryId::restored(Some(HistoryId::new(7)), restored.position);
-    let origin = Position { zxid: zxid(15, 0), ..restored.position };
-    (restored.identity, restored.terms) = (Some(Identity { id, origin, confirmed: true }), Vec::new());
-    assert_eq!(relation(&restored, &learner), Relation::Forked, "the history from before the restore");
-    (learner.identity, learner.terms) = Default::default();
-    assert_eq!([relation(&restored, &learner), relation(&learner, &restored)], [Relation::Ahead, Relation::Behind]);
-    learner.last_logged = zxid(14, 7);
-    assert_eq!(relation(&restored, &learner), Relation::Forked);
-}
-
-#[test]
 fn an_uncommitted_first_node_loses_to_a_later_epoch_of_zookeeper() {
     let migrated = |number, last: Zxid, is_empty| {
         let mut status = MemberStatus::new(number, Position { zxid: last, digest: last.0 as u64 });
@@ -179,6 +166,9 @@ fn an_uncommitted_first_node_loses_to_a_later_epoch_of_zookeeper() {
     assert_eq!(judged(3, &[stale.clone(), later.clone()], &[]).1, Verdict::default());
     later.identity = Some(Identity { id: HistoryId::new(8), origin: later.position, confirmed: true });
     assert_eq!(relation(&stale, &later), Relation::Shared);
+    let (mut committed, empty) = (migrated(1, zxid(2, 1), false), migrated(2, zxid(7, 4), true));
+    committed.oldest_node = Some((zxid(1, 2), 100));
+    assert_eq!(relation(&committed, &empty), Relation::Ahead, "a node that a later leader has built on");
     later.identity = member(2, zxid(2, 4)).identity;
     assert_eq!(relation(&stale, &later), Relation::Ahead, "an ensemble that began on empty volumes");
 }

@@ -187,7 +187,8 @@ pub fn read_id(disk: &dyn Disk, dir: &Path) -> StorageResult<Option<HistoryId>> 
 /// Marks `dir` as the start of the history `id`. `origin` is the restored snapshot, with the zxid of its new epoch.
 pub fn write_restored(disk: &dyn Disk, dir: &Path, id: HistoryId, origin: Position) -> StorageResult<()> {
     let identity = Some(Identity { id, origin, confirmed: true });
-    let record = HistoryRecord { identity, epoch: origin.zxid.epoch(), is_trusted: true, ..HistoryRecord::default() };
+    let (anchor, epoch) = (Some(Anchor { zxid: origin.zxid, checksum: None }), origin.zxid.epoch());
+    let record = HistoryRecord { identity, anchor, epoch, is_trusted: true, ..HistoryRecord::default() };
     replace_file(disk, dir, HISTORY_FILE, record.text().as_bytes())
 }
 
@@ -224,6 +225,8 @@ pub fn reconcile(
     if *last == Zxid::NONE {
         return record;
     }
+    // Files from before a restore were put back.
+    record.identity.take_if(|identity| identity.id.generation > 0 && *last < identity.origin.zxid);
     record.committed = record.committed.min(*last);
     record.terms.retain(|term| term.after <= *last && report.digest_mismatch.is_none());
     let standalone = record.terms.last().filter(|term| term.kind == TermKind::Standalone).copied();
