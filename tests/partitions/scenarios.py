@@ -243,6 +243,21 @@ def disk_stall(trial, **options):
     trial.require(reader.get_children("/parent") == first, "a read overtook the session's write")
 
 
+def hung_disk(trial, observers):
+    """The disk of an observer, or of a leader that the quorum needs, hangs for longer than syncLimit."""
+    spare, follower, *_, victim = trial.start(observers=observers, tick=1)
+    if not observers:
+        spare.stop()
+    locks, writer = Locks(trial, [victim], [AMPLE], [follower]), connect([follower])
+    stall = victim.stall_disk()
+    trial.begin()
+    writer.create_async("/write")
+    trial.sleep_until(2 * trial.sync_limit)
+    stall.stop()
+    trial.observe(locks, 2 * trial.sync_limit + 2)
+    require_undisturbed(trial, locks)
+
+
 def acquires(lock):
     with contextlib.suppress(LockTimeout):
         return lock.acquire(timeout=12)
@@ -272,6 +287,8 @@ SCENARIOS = {
     "dead-client": dead_client,
     "dead-client-crash": dead_client_crash,
     "dead-client-resets": dead_client_resets,
+    "hung-observer": partial(hung_disk, observers=1),
+    "hung-leader": partial(hung_disk, observers=0),
     "disk-stall": disk_stall,
     "disk-stall-standalone": partial(disk_stall, layout="o"),
     "disk-stall-local": partial(disk_stall, settings="localSessionsEnabled=true localSessionsUpgradingEnabled=true"),

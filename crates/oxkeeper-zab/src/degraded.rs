@@ -146,6 +146,6 @@ mod tests {
             })
             .collect();
         assert!(sent.len() > 2);
-        assert!(sent.iter().all(|n| ensemble().member(n.leader).is_none() && n.zxid == Zxid::NONE), "{sent:?}");
+        assert!(sent.iter().all(|n| n.zxid == Zxid::NONE), "{sent:?}");
     }
 }

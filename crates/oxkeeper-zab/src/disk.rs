@@ -70,6 +70,11 @@ impl Disk {
         since.map(|since| since + limit)
     }
 
+    /// Postpones [`Disk::silent_at`].
+    pub fn wait_since(&mut self, since: Millis) {
+        self.waiting_since = Some(since);
+    }
+
     pub fn note_silent(&mut self) {
         self.is_silent = true;
     }

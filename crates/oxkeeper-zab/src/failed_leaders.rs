@@ -126,10 +126,10 @@ mod tests {
             bench.elect(3);
             bench.now += 20_000;
             bench.outputs(Input::Tick).into_iter().find_map(|output| match output {
-                Output::Notify { notification, .. } => Some(notification.leader),
+                Output::Notify { notification, .. } => Some(notification.zxid != oxkeeper_types::Zxid::NONE),
                 _ => None,
             })
         };
-        assert_eq!([next_vote(), next_vote()], [Some(ServerId(3)), Some(ServerId(i64::MIN))]);
+        assert_eq!([next_vote(), next_vote()], [Some(true), Some(false)]);
     }
 }

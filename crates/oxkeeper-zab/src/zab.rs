@@ -499,8 +499,17 @@ impl Zab {
     }
 
     /// Proposals that cannot be logged would pile up in memory, so the server gives up its role and stays out of elections
-    /// until the disk responds.
+    /// until the disk responds. It keeps a role that no other server could take over, as ZooKeeper does: its clients would
+    /// have nowhere to go. The I/O layer's backlog limit then bounds the memory.
     fn on_silent_disk(&mut self, now: Millis, out: &mut Vec<Output>) {
+        let keeps_role = match &self.role {
+            Role::Leading(leader) => !leader.is_replaceable(&self.core),
+            Role::Following(follower) => follower.serves_as_observer(),
+            Role::Looking(_) => false,
+        };
+        if keeps_role {
+            return self.core.disk.wait_since(now + self.core.half_tick() - self.core.sync_time());
+        }
         self.core.disk.note_silent();
         out.push(Output::Tell(Notice::DiskSilent));
         self.end_role(now, LinkEnd::DiskSilent, out);

@@ -237,8 +237,8 @@ impl Checks {
         }
         let waited = if since == 0 { Millis(0) } else { now - self.jobs[h].1 };
         let limit = Millis((options.tick_ms * u64::from(options.sync_limit + 1)) as i64);
-        let takes_part = matches!(running.mode, Mode::Leader | Mode::Follower | Mode::Observer);
-        if takes_part && waited > limit {
+        // An observer keeps its role, and so does a leader that the quorum needs.
+        if running.mode == Mode::Follower && waited > limit {
             let text =
                 format!("server {} is {:?} and its disk has been silent for {} ms", h + 1, running.mode, waited.0);
             self.fail("SilentDisk", text);

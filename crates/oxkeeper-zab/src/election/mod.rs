@@ -530,7 +530,11 @@ impl Election {
         out.push(Output::Notify { to, notification: self.notification(state, vote) });
     }
 
-    fn notification(&self, state: PeerState, vote: Vote) -> Notification {
+    fn notification(&self, state: PeerState, mut vote: Vote) -> Notification {
+        // With `group.N`, ZooKeeper's finalize wait throws on a voter's notification for an unknown server.
+        if vote == Vote::ABSTAIN && self.electorate.i_vote() {
+            vote.leader = self.electorate.me();
+        }
         Notification {
             state,
             leader: vote.leader,

@@ -125,6 +125,9 @@ impl Follower {
     pub fn serves(&self) -> bool {
         matches!(self.phase, Phase::Broadcast(_) | Phase::Inform(_))
     }
+    pub fn serves_as_observer(&self) -> bool {
+        matches!(self.phase, Phase::Inform(_))
+    }
     pub fn standing(&self) -> report::Standing {
         let phase = match self.phase {
             Phase::Dialling | Phase::Discovery(_) => report::Phase::Discovery,

@@ -451,6 +451,14 @@ fn follower_leaves_leader_that_quorum_suspects() {
 }
 
 #[test]
+fn a_voters_probe_names_a_server_that_zookeeper_knows() {
+    let mut f = Bench::following(1, 3);
+    f.now += 2_500;
+    let Some(crate::Output::Ask { notification, .. }) = f.outputs(Input::Tick).pop() else { panic!("no probe") };
+    assert_eq!((notification.leader, notification.zxid), (ServerId(1), oxkeeper_types::Zxid::NONE));
+}
+
+#[test]
 fn a_probe_is_repeated_on_a_new_election_connection() {
     let mut f = Bench::following(1, 3);
     let probes = |f: &mut Bench, peer| {
@@ -517,21 +525,27 @@ fn an_observer_leaves_when_the_voters_have_another_leader() {
 }
 
 #[test]
-fn hung_disk_ends_learner_role() {
-    for (me, what) in [(1, proposal(2, 1)), (4, Packet::Inform { zxid: z(2, 1), txn: txn() })] {
-        let mut f = Bench::following(me, 3);
-        f.packet(9, what);
-        let limit = 10_000;
-        f.pass(limit - 1);
+fn hung_disk_ends_follower_role() {
+    let mut f = Bench::following(1, 3);
+    f.packet(9, proposal(2, 1));
+    f.pass(9_999);
+    f.packet(9, Packet::Ping { zxid: z(2, 1), touched: None });
+    assert_eq!(f.pass(1)[..3], ["tell DiskSilent", "close 9: DiskSilent", "looking"]);
+    let round = f.zab.report().election_round;
+    f.pass(100_000);
+    assert_eq!(f.zab.report().election_round, round);
+    assert_eq!(f.disk_once(), ["tell DiskAnswers"]);
+    f.pass(1_000);
+    assert!(f.zab.report().election_round > round);
+}
+
+#[test]
+fn observer_serves_while_its_disk_hangs() {
+    let mut f = Bench::following(4, 3);
+    f.packet(9, Packet::Inform { zxid: z(2, 1), txn: txn() });
+    for _ in 0..60 {
         f.packet(9, Packet::Ping { zxid: z(2, 1), touched: None });
-        let lines = f.pass(1);
-        assert_eq!(lines[..3], ["tell DiskSilent", "close 9: DiskSilent", "looking"], "server {me}");
-        let round = f.zab.report().election_round;
-        f.pass(100_000);
-        assert_eq!(f.zab.report().election_round, round);
-        assert_eq!(f.disk_once(), ["tell DiskAnswers"]);
-        f.pass(1_000);
-        assert!(f.zab.report().election_round > round, "server {me}");
+        assert!(f.pass(1_000).is_empty());
     }
 }
 

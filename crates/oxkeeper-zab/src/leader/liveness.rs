@@ -109,6 +109,12 @@ impl Leader {
         }
     }
 
+    /// Whether the other voters could serve without this one, or this one does not serve yet.
+    pub fn is_replaceable(&self, core: &Core) -> bool {
+        let others = core.quorums().contains_where(|server| server != core.me() && self.has_joined(core, server));
+        others || !self.is_established() || core.oracle_partner().is_some_and(|partner| self.has_joined(core, partner))
+    }
+
     /// The other of two voters has just been lost, and the oracle decides next.
     fn awaits_oracle(&self, core: &Core) -> bool {
         let is_alone = core.oracle_partner().is_some_and(|partner| !self.has_follower(partner));

@@ -51,7 +51,7 @@ impl Mesh {
             link.put(&probe);
         } else {
             // ZooKeeper responds to a LOOKING server from an earlier round in every state (`WorkerReceiver.run`).
-            let (leader, zxid, peer_epoch) = (ServerId(i64::MIN), Zxid::NONE, Epoch(i64::MIN));
+            let (leader, zxid, peer_epoch) = (self.shared.options.me, Zxid::NONE, Epoch(i64::MIN));
             Notification { round: 0, leader, zxid, peer_epoch, ..vote }.write_frame(&mut probe);
             link.put(&with_status(&self.shared, server, &probe));
         }

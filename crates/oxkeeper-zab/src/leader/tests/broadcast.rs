@@ -46,8 +46,24 @@ fn a_leader_alone_commits_what_is_on_its_disk() {
 }
 
 #[test]
+fn leader_that_the_quorum_needs_outlasts_a_hung_disk() {
+    let mut l = Bench::established(3);
+    l.propose();
+    l.ack(2, z(2, 1));
+    let steps_down = |l: &mut Bench| {
+        let lines = l.pass(1_000);
+        l.pong(2);
+        lines.contains(&"looking".into())
+    };
+    assert!((0..60).all(|_| !steps_down(&mut l)));
+    l.join(3, 3, 1);
+    assert!(steps_down(&mut l), "the other two can serve now");
+}
+
+#[test]
 fn leader_steps_down_until_hung_disk_recovers() {
     let mut l = Bench::established(3);
+    l.join(3, 3, 1);
     let limit = i64::from(options().sync_limit) * options().tick.0;
     l.propose();
     for n in 1.. {
@@ -60,7 +76,7 @@ fn leader_steps_down_until_hung_disk_recovers() {
             assert!(l.propose().contains(&format!("2 PROPOSAL 2.{}", next.counter())));
             continue;
         }
-        assert_eq!(lines, ["tell DiskSilent", "close 2: DiskSilent", "looking"]);
+        assert_eq!(lines, ["tell DiskSilent", "close 2: DiskSilent", "close 3: DiskSilent", "looking"]);
         break;
     }
     assert_eq!(l.responses(2), [], "it stays out of elections");
