@@ -252,6 +252,8 @@ impl Ensemble {
         if let Err(reason) = self.failover.on_role(cx, &self.consensus, parts, role, self.lease.hold_limit()) {
             self.disconnect(cx, service, reason);
         }
+        // Otherwise a leader's short pause would disconnect clients that ZooKeeper keeps.
+        self.consensus.zab_mut().set_leaves_early(self.failover.would_hold());
         self.transfer.on_role(cx, &self.consensus, &mut service.clients);
         service.clients.on_role(cx, role);
         self.lease.on_role(cx, &self.consensus, &mut service.clients);

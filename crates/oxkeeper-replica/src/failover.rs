@@ -119,6 +119,11 @@ impl Failover {
         self.is_enabled
     }
 
+    /// Whether the connections would be held if the current leader were lost.
+    pub fn would_hold(&self) -> bool {
+        self.is_enabled && self.logged_after.is_some()
+    }
+
     pub fn set_drained(&mut self, is_drained: bool) {
         self.is_drained = is_drained;
     }

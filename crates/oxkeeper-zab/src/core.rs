@@ -58,6 +58,8 @@ pub(crate) struct Core {
     pub confirm_number: u64,
     /// Voters that have sent a probe on their current election connection, and so do not run ZooKeeper.
     pub probers: BTreeSet<ServerId>,
+    /// See [`crate::Zab::set_leaves_early`].
+    pub leaves_early: bool,
 }
 
 impl Core {
@@ -85,6 +87,7 @@ impl Core {
             promised_elsewhere: Epoch(0),
             confirm_number: 0,
             probers: BTreeSet::new(),
+            leaves_early: true,
         }
     }
 

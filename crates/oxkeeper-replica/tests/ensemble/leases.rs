@@ -255,3 +255,18 @@ fn follower_leaves_a_silent_leader_early_if_the_other_has_lost_its_link() {
     c.run_until("the next leader", |c| c.mode(2) == Mode::Leader);
     assert!(c.now.monotonic - start < Millis(2 * TICK));
 }
+
+#[test]
+fn a_paused_leader_is_not_deposed_early_unless_connections_would_be_kept() {
+    // The server that has the feature off, and the one that runs ZooKeeper.
+    for (off, legacy) in [(1, 0), (3, 0), (0, 3)] {
+        let (mut c, leader) = keeping(3, 0, |c, id| (c.keep_connections, c.legacy) = (id != off, vec![legacy]));
+        let conn = c.client(1);
+        c.run_until("delivery", Cluster::is_idle);
+        c.frozen = Some(leader);
+        wait(&mut c, 4 * TICK);
+        c.frozen = None;
+        assert_eq!(sync(&mut c, 1, conn), 0, "{off} {legacy}");
+        assert_eq!(c.leader(), Some(leader));
+    }
+}

@@ -264,7 +264,7 @@ impl Follower {
 
     /// Learners synchronise independently, so probing makes sense only in broadcast.
     fn next_probe_at(&self, core: &Core) -> Option<Millis> {
-        self.serves().then(|| self.suspicion.next_probe_at(core, self.heard))
+        (self.serves() && (core.leaves_early || self.observer)).then(|| self.suspicion.next_probe_at(core, self.heard))
     }
 
     /// Whether `voter` is being probed about a silent leader.

@@ -14,6 +14,7 @@ use super::{Leader, Phase};
 use crate::core::{Core, Verdict, send};
 use crate::input::LinkId;
 use crate::misbehaved::Misbehaved;
+use crate::observer::pacing::PingPacing;
 use crate::output::{LinkEnd, Output, RoleChange};
 
 #[derive(Clone, Debug)]
@@ -27,6 +28,7 @@ pub(super) struct Broadcast {
     successor: Option<Successor>,
     /// A scratch buffer for each voter's highest ACK.
     scratch: Vec<(Zxid, ServerId)>,
+    pacing: PingPacing,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -50,8 +52,8 @@ pub(super) fn next_zxid(core: &Core, epoch: Epoch) -> Option<Zxid> {
 impl Leader {
     /// A quorum has our history, which establishes the epoch and commits that history.
     pub(super) fn establish(&mut self, core: &mut Core, now: Millis, epoch: Epoch, out: &mut Vec<Output>) {
-        let (own_acked, confirm) = (Zxid::ZERO, Confirm::default());
-        self.phase = Phase::Broadcast(Broadcast { epoch, own_acked, confirm, successor: None, scratch: Vec::new() });
+        let (own_acked, confirm, scratch, pacing) = (Zxid::ZERO, Confirm::default(), Vec::new(), PingPacing::default());
+        self.phase = Phase::Broadcast(Broadcast { epoch, own_acked, confirm, successor: None, scratch, pacing });
         core.election.set_peer_epoch(epoch);
         // This commits all proposals of earlier epochs.
         let settled = Zxid::new(epoch, 0);
@@ -176,8 +178,13 @@ impl Leader {
         let committed = core.committed;
         for (zxid, txn) in core.history.entries_after(committed).take_while(|(zxid, _)| *zxid <= through) {
             let activates = next_leader.filter(|_| *zxid == through);
-            for (link, learner) in self.learners.iter().filter(|(_, learner)| learner.is_forwarded_to()) {
+            let is_ping_due = broadcast.pacing.is_due_after(txn.len());
+            for (link, learner) in self.learners.iter_mut().filter(|(_, learner)| learner.is_forwarded_to()) {
                 send(*link, commit_packet(learner.observer, *zxid, txn, activates), out);
+                if is_ping_due && let (true, State::Broadcast(progress)) = (learner.observer, &mut learner.state) {
+                    progress.ping_sent(None);
+                    send(*link, Packet::Ping { zxid: *zxid, touched: None }, out);
+                }
             }
         }
         core.deliver(through, out);

@@ -9,6 +9,7 @@ use oxkeeper_proto::quorum::{LEARNER_PROTOCOL, LearnerInfo, Packet};
 use oxkeeper_types::persist::TxnBytes;
 use oxkeeper_types::{Epoch, Millis, ServerId, Zxid};
 
+use super::pacing::PingPacing;
 use crate::core::{Core, send};
 use crate::input::LinkId;
 use crate::misbehaved::{Misbehaved, unexpected};
@@ -25,6 +26,7 @@ pub(crate) struct Master {
     /// The last committed reconfiguration, and the leader that it named.
     activation: Option<(Zxid, ServerId)>,
     next_ping: Millis,
+    pacing: PingPacing,
     next_check: Millis,
 }
 
@@ -68,7 +70,15 @@ impl State {
 impl Master {
     pub fn new(core: &Core, now: Millis, epoch: Epoch) -> Master {
         let (observers, relayed) = (BTreeMap::new(), core.committed);
-        Master { epoch, observers, relayed, activation: None, next_ping: now, next_check: now }
+        Master {
+            epoch,
+            observers,
+            relayed,
+            activation: None,
+            next_ping: now,
+            pacing: PingPacing::default(),
+            next_check: now,
+        }
     }
 
     pub fn is_synced(&self, link: LinkId) -> bool {
@@ -171,12 +181,18 @@ impl Master {
 
     fn relay_commits(&mut self, core: &Core, out: &mut Vec<Output>) {
         for (zxid, txn) in committed_after(core, self.relayed).cloned() {
+            let is_ping_due = self.pacing.is_due_after(txn.len());
             let packet = match self.activation {
                 Some((at, leader)) if at == zxid => Packet::InformAndActivate { zxid, leader, txn },
                 _ => Packet::Inform { zxid, txn },
             };
-            for (link, _) in self.observers.iter().filter(|(_, o)| o.state == State::Synced || o.state.awaits_ack()) {
+            for (link, observer) in
+                self.observers.iter().filter(|(_, o)| o.state == State::Synced || o.state.awaits_ack())
+            {
                 send(*link, packet.clone(), out);
+                if is_ping_due && observer.state == State::Synced {
+                    send(*link, Packet::Ping { zxid, touched: None }, out);
+                }
             }
         }
         self.relayed = core.committed;

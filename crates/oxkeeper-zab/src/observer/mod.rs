@@ -4,6 +4,7 @@
 //! observer acknowledges only NEWLEADER and UPTODATE.
 
 mod master;
+pub(crate) mod pacing;
 mod rotation;
 #[cfg(test)]
 mod tests;

@@ -152,3 +152,27 @@ fn after_a_change_of_leader_an_observer_first_dials_the_followers_that_it_heard(
         assert_eq!(dialled, [1, 1, 1, 1, 3], "seed {seed}");
     }
 }
+
+#[test]
+fn a_burst_of_commits_contains_pings() {
+    let large = || oxkeeper_types::persist::TxnBytes::from([&txn()[..], &[0; 100_000]].concat());
+    let pings = |outputs: Vec<crate::Output>| {
+        let is_ping =
+            |output: &&crate::Output| matches!(output, crate::Output::Send { packet: Packet::Ping { .. }, .. });
+        outputs.iter().filter(is_ping).count()
+    };
+    let (mut leader, mut master) = (Bench::established(3), master());
+    for bench in [&mut leader, &mut master] {
+        bench.sync(4, 4, z(1, 3));
+        bench.ack(4, z(2, 0));
+    }
+    for zxid in (1..=10).map(|counter| z(2, counter)) {
+        leader.step(Input::Propose { zxid, txn: large() });
+        master.packet(9, Packet::Proposal { zxid, txn: large() });
+    }
+    leader.disk();
+    let acked = Input::Packet { link: LinkId(2), packet: Packet::Ack { zxid: z(2, 10) } };
+    assert_eq!(pings(leader.outputs(acked)), 5);
+    let committed = |counter| Input::Packet { link: LinkId(9), packet: commit(2, counter) };
+    assert_eq!((1..=10).map(|counter| pings(master.outputs(committed(counter)))).sum::<usize>(), 5);
+}

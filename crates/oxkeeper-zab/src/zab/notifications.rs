@@ -20,6 +20,12 @@ impl Zab {
         !may_lead_alone && !self.core.quorums().elects_where(may_vote)
     }
 
+    /// Whether a follower helps to depose a silent leader before `syncLimit`, which is the default. Observers always leave a
+    /// leader that the voters have left.
+    pub fn set_leaves_early(&mut self, leaves_early: bool) {
+        self.core.leaves_early = leaves_early;
+    }
+
     pub(super) fn on_election_link(&mut self, now: Millis, peer: ServerId, is_up: bool, out: &mut Vec<Output>) {
         if !is_up {
             self.core.probers.remove(&peer);
