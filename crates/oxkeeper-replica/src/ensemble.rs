@@ -212,6 +212,7 @@ impl Ensemble {
             Output::LeadershipConfirmed { number } => {
                 flight.confirm(number);
                 send_syncs(flight.released(), flight, out);
+                service.clients.on_leadership_confirmed(number, cx.now, out);
             }
             Output::Role(role) => self.enter(cx, service, role),
         }
@@ -307,7 +308,7 @@ impl Ensemble {
     pub fn record_move(&mut self, cx: &mut Step, service: &mut Service, session: SessionId, origin: Origin) -> bool {
         let is_logged = self.propose_error(cx, service, origin, (session, MOVE_XID), ErrorCode::SessionMoved);
         if is_logged {
-            self.note_waiting_handshake(cx.now.monotonic, session, service.flight.last_prepared());
+            self.note_waiting_handshake(cx.now.monotonic, session, service.flight.last_prepared(), 0);
         }
         is_logged
     }

@@ -276,6 +276,9 @@ impl Replica {
             (Some(Admission::MoveRecord { session, origin }), Some(ensemble)) => {
                 ensemble.record_move(cx, &mut self.service, session, origin);
             }
+            (Some(Admission::Confirmation { session, handshake }), Some(ensemble)) => {
+                ensemble.confirm_resumption(cx, &mut self.service, session, handshake);
+            }
             _ => {}
         }
     }

@@ -300,7 +300,8 @@ fn old_connection_is_not_forwarded_after_reconnect() {
     assert_eq!(c.take(here, old), [Got::Closed], "before the leader answers");
     c.send(here, old, 1, SET, |_| {});
     c.run_until("silence", Cluster::is_idle);
-    let is_request = |(_, _, packet): &(i64, i64, Packet)| matches!(packet, Packet::Request { .. });
+    let is_request =
+        |(_, _, packet): &(i64, i64, Packet)| matches!(packet, Packet::Request { request, .. } if request.op == SET);
     assert!(!c.sent.iter().any(is_request));
 }
 
@@ -426,7 +427,7 @@ fn idle_new_leader_reports_last_zxid_of_previous_epoch() {
     c.run_until("a new leader", |c| c.leader().is_some_and(|id| id != leader));
     let leader = c.leader().expect("there is one");
     let conn = c.open(leader, session, password);
-    c.run_until("the session", |c| !c.got(leader, conn).is_empty());
+    c.run_until("the session", |c| c.servers[&leader].conns[&conn].session == session);
     assert_eq!(c.take(leader, conn), [Got::Connected { session, password }]);
     let (error, zxid, _) =
         c.call(leader, conn, EXISTS, |w| PathWatchRequest { path: "/a".into(), watch: false }.write(w));

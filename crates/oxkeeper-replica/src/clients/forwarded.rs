@@ -22,7 +22,7 @@ pub(super) struct Forwarded {
 
 /// An accepted connect request that has no response yet.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Handshake {
+pub(crate) struct Handshake {
     pub conn: ConnId,
     pub timeout: Millis,
     pub read_only: Option<bool>,

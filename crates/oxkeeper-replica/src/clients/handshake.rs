@@ -15,11 +15,19 @@ use oxkeeper_proto::jute::Writer;
 use oxkeeper_proto::quorum::{Packet, Revalidate};
 use oxkeeper_types::{ConnId, SessionId, Zxid};
 
-/// What the primary must propose for a connect request.
+/// What the primary must do for a connect request.
 #[derive(Debug)]
 pub(crate) enum Admission {
     CreateSession(OwnWrite),
-    MoveRecord { session: SessionId, origin: Origin },
+    MoveRecord {
+        session: SessionId,
+        origin: Origin,
+    },
+    /// Without move records, only a confirmation round shows that no later leader has a write of the session.
+    Confirmation {
+        session: SessionId,
+        handshake: Handshake,
+    },
 }
 
 impl Clients {
@@ -111,7 +119,10 @@ impl Clients {
             });
         } else {
             self.attach(session, handshake, Zxid::ZERO, cx.now, cx.out);
-            self.establish_in_order(session, handshake, flight.last_write_of(session), cx.out);
+            if self.mode == Mode::Leader && !self.sessions.is_local(session) {
+                return Some(Admission::Confirmation { session, handshake });
+            }
+            self.establish_in_order(session, handshake, flight.last_write_of(session), None, cx.out);
         }
         None
     }
@@ -121,7 +132,7 @@ impl Clients {
         match self.forwarded.pop_revalidation(session) {
             Some(handshake) if is_valid => {
                 self.attach(session, handshake, flight.released(), cx.now, cx.out);
-                self.establish_in_order(session, handshake, flight.last_write_of(session), cx.out);
+                self.establish_in_order(session, handshake, flight.last_write_of(session), None, cx.out);
             }
             Some(Handshake { conn, read_only, .. }) => self.refuse(conn, read_only, cx.out),
             None => {}

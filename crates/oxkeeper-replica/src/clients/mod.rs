@@ -21,6 +21,7 @@ mod suspension;
 #[cfg(test)]
 mod tests;
 
+pub(crate) use forwarded::Handshake;
 pub(crate) use handshake::Admission;
 pub(crate) use relay::MOVED;
 pub(crate) use suspension::Deferred;

@@ -14,39 +14,64 @@ use std::collections::{BTreeMap, BTreeSet};
 pub(super) struct Resumptions {
     /// Connections that have their handshake response, and are not established yet.
     pub responded: BTreeSet<ConnId>,
-    /// Sessions whose new connection waits for this transaction, and for the writes that are still forwarded.
-    waiting: BTreeMap<SessionId, (Handshake, Zxid)>,
+    waiting: BTreeMap<SessionId, Wait>,
+}
+
+/// What a session's new connection waits for, besides the writes that are still forwarded.
+#[derive(Debug)]
+struct Wait {
+    handshake: Handshake,
+    last_write: Option<Zxid>,
+    /// A round of leadership confirmation.
+    round: Option<u64>,
 }
 
 impl Resumptions {
     /// A closed connection must not be established, nor renew its session, when the hold ends.
     pub fn cancel(&mut self, conn: ConnId) {
-        self.waiting.retain(|_, (handshake, _)| handshake.conn != conn);
+        self.waiting.retain(|_, wait| wait.handshake.conn != conn);
     }
 }
 
 impl Clients {
     /// Establishes the connection once the session has no write in flight. `last_write` is the last one that is proposed.
-    pub(super) fn establish_in_order(
+    pub(crate) fn establish_in_order(
         &mut self,
         session: SessionId,
         handshake: Handshake,
         last_write: Option<Zxid>,
+        round: Option<u64>,
         out: &mut Outputs,
     ) {
-        if last_write.is_none() && !self.forwarded.has_writes(session) {
+        if last_write.is_none() && round.is_none() && !self.forwarded.has_writes(session) {
             self.resumptions.waiting.remove(&session);
             return self.establish(session, handshake, out);
         }
         self.respond_to_handshake(session, handshake, out);
-        self.resumptions.waiting.insert(session, (handshake, last_write.unwrap_or(Zxid::ZERO)));
+        self.resumptions.waiting.insert(session, Wait { handshake, last_write, round });
     }
 
     /// The session's transaction `zxid` is applied and visible.
     #[inline]
     pub(super) fn on_session_write(&mut self, session: SessionId, zxid: Zxid, now: Now, out: &mut Outputs) {
-        let is_next = self.resumptions.waiting.get(&session).is_some_and(|(_, last_write)| zxid >= *last_write);
-        if is_next && !self.forwarded.has_writes(session) {
+        let Some(wait) = self.resumptions.waiting.get_mut(&session) else { return };
+        wait.last_write.take_if(|last_write| zxid >= *last_write);
+        self.end_wait_if_due(session, now, out);
+    }
+
+    /// On the leader: the confirmation rounds through `confirmed` are complete.
+    pub(crate) fn on_leadership_confirmed(&mut self, confirmed: u64, now: Now, out: &mut Outputs) {
+        for session in Vec::from_iter(self.resumptions.waiting.keys().copied()) {
+            let wait = self.resumptions.waiting.get_mut(&session);
+            if wait.and_then(|wait| wait.round.take_if(|round| *round <= confirmed)).is_some() {
+                self.end_wait_if_due(session, now, out);
+            }
+        }
+    }
+
+    fn end_wait_if_due(&mut self, session: SessionId, now: Now, out: &mut Outputs) {
+        let wait = &self.resumptions.waiting[&session];
+        if wait.last_write.is_none() && wait.round.is_none() && !self.forwarded.has_writes(session) {
             self.end_wait(session, now, out);
         }
     }
@@ -59,7 +84,7 @@ impl Clients {
     }
 
     fn end_wait(&mut self, session: SessionId, now: Now, out: &mut Outputs) {
-        let Some((handshake, _)) = self.resumptions.waiting.remove(&session) else { return };
+        let Some(Wait { handshake, .. }) = self.resumptions.waiting.remove(&session) else { return };
         if self.sessions.session_of(handshake.conn) == Some(session) {
             self.touch(session, now);
             self.establish(session, handshake, out);
@@ -68,7 +93,7 @@ impl Clients {
 
     /// The pings of a waiting connection are not read, so it counts as active.
     pub(super) fn touch_waiting(&mut self, now: Now) {
-        self.resumptions.waiting.retain(|_, (handshake, _)| self.sessions.session_of(handshake.conn).is_some());
+        self.resumptions.waiting.retain(|_, wait| self.sessions.session_of(wait.handshake.conn).is_some());
         for session in Vec::from_iter(self.resumptions.waiting.keys().copied()) {
             self.touch(session, now);
         }

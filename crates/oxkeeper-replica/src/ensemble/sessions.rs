@@ -1,7 +1,9 @@
 //! Connects session resumption and leases to the quorum packets.
 
 use super::Ensemble;
+use crate::clients::Handshake;
 use crate::extension::SendMessage;
+use crate::output::CloseReason;
 use crate::pipeline::flight::Origin;
 use crate::service::Service;
 use crate::session::Speaker;
@@ -16,12 +18,13 @@ use std::collections::BTreeSet;
 /// How long a handshake waits for a commit before it gets its response ahead of it.
 const HANDSHAKE_WAIT: Millis = Millis(200);
 
-/// On the leader: a handshake that waits for the commit of `zxid`.
+/// On the leader: a handshake that waits for the commit of `zxid` and for confirmation round `round`, unless that is 0.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct WaitingHandshake {
     pub due: Millis,
     session: SessionId,
     zxid: Zxid,
+    round: u64,
 }
 
 impl Ensemble {
@@ -39,39 +42,53 @@ impl Ensemble {
             service.clients.sessions_mut().assign(session, timeout, Some(Speaker::Learner(link)), cx.now.monotonic);
         }
         let response = Revalidate::Answer { session, valid };
-        let is_ordered = if self.failover.logs_moves() && valid {
-            self.record_move(cx, service, session, Origin::Elsewhere)
+        let round = if self.failover.logs_moves() && valid {
+            self.record_move(cx, service, session, Origin::Elsewhere).then_some(0)
         } else if self.failover.logs_moves() {
-            self.next_zxid(cx, service).is_some()
-        } else if self.consensus.supports(link, LEASES)
-            && (service.flight.last_write_of(session).is_some() || service.flight.revalidations(link).next().is_some())
-        {
-            // An observer does not know which of the session's writes are proposed.
-            self.note_waiting_handshake(cx.now.monotonic, session, service.flight.last_prepared());
-            true
+            self.next_zxid(cx, service).map(|_| 0)
+        } else if self.consensus.supports(link, LEASES) {
+            // An observer does not know which of the session's writes are proposed, and a later leader may have some.
+            let (round, last) = (self.confirm_leadership(cx, service), service.flight.last_prepared());
+            round.inspect(|round| self.note_waiting_handshake(cx.now.monotonic, session, last, *round))
         } else {
             return cx.out.send_packet(link, Packet::Revalidate(response));
         };
-        if is_ordered {
-            service.flight.push_revalidation(link, response);
+        if let Some(round) = round {
+            service.flight.push_revalidation(link, response, round);
             super::send_syncs(service.flight.released(), &mut service.flight, cx.out);
         }
     }
 
-    pub(super) fn note_waiting_handshake(&mut self, now: Millis, session: SessionId, zxid: Zxid) {
-        self.handshakes.push_back(WaitingHandshake { due: now + HANDSHAKE_WAIT, session, zxid });
+    /// On a leader that logs no move records: a session has resumed on one of its own connections.
+    pub fn confirm_resumption(
+        &mut self,
+        cx: &mut Step,
+        service: &mut Service,
+        session: SessionId,
+        handshake: Handshake,
+    ) {
+        let Some(round) = self.confirm_leadership(cx, service) else {
+            service.clients.on_disconnected(handshake.conn);
+            return cx.out.close(handshake.conn, CloseReason::NotServing);
+        };
+        let round = Some(round).filter(|round| !service.flight.is_confirmed(*round));
+        service.clients.establish_in_order(session, handshake, service.flight.last_write_of(session), round, cx.out);
+    }
+
+    pub(super) fn note_waiting_handshake(&mut self, now: Millis, session: SessionId, zxid: Zxid, round: u64) {
+        self.handshakes.push_back(WaitingHandshake { due: now + HANDSHAKE_WAIT, session, zxid, round });
     }
 
     /// While the disks stall, resuming clients must neither time out nor lose their sessions.
     pub(super) fn respond_to_waiting_handshakes(&mut self, cx: &mut Step, service: &mut Service) {
         let (now, clients) = (cx.now.monotonic, &mut service.clients);
         let mut done = BTreeSet::new();
-        while let Some(&WaitingHandshake { session, zxid, .. }) =
+        while let Some(&WaitingHandshake { session, zxid, round, .. }) =
             self.handshakes.front().filter(|first| first.due <= now)
         {
             self.handshakes.pop_front();
             let Some(live) = clients.sessions().open(session).copied() else { continue };
-            if zxid <= service.flight.released() || !done.insert(session) {
+            if (zxid <= service.flight.released() && service.flight.is_confirmed(round)) || !done.insert(session) {
                 continue;
             }
             clients.touch(session, cx.now);
@@ -84,7 +101,7 @@ impl Ensemble {
                 }
                 _ => clients.on_session_alive(session, usize::MAX, cx.out),
             }
-            self.note_waiting_handshake(now, session, zxid);
+            self.note_waiting_handshake(now, session, zxid, round);
         }
     }
 

@@ -140,10 +140,10 @@ impl Flight {
         let origin = (link, Packet::Sync { zxid: Zxid::ZERO });
         self.learner_syncs.push_back(WaitingSync { origin, after: self.last_prepared, confirm });
     }
-    /// Queues the response to a REVALIDATE like a sync, after all transactions in flight.
-    pub(crate) fn push_revalidation(&mut self, link: LinkId, response: Revalidate) {
+    /// Queues the response to a REVALIDATE like a sync, after all transactions in flight and confirmation round `confirm`.
+    pub(crate) fn push_revalidation(&mut self, link: LinkId, response: Revalidate, confirm: u64) {
         let origin = (link, Packet::Revalidate(response));
-        self.learner_syncs.push_back(WaitingSync { origin, after: self.last_prepared, confirm: 0 });
+        self.learner_syncs.push_back(WaitingSync { origin, after: self.last_prepared, confirm });
     }
     /// The next SYNC or REVALIDATE that is due. `reached` is the zxid of the next or the last COMMIT sent. A SYNC follows
     /// the COMMITs of all earlier proposals and precedes those of later ones, because ZooKeeper's learners match both
@@ -200,6 +200,9 @@ impl Flight {
     /// Records a completed confirmation round.
     pub fn confirm(&mut self, number: u64) {
         self.confirmed = self.confirmed.max(number);
+    }
+    pub(crate) fn is_confirmed(&self, round: u64) -> bool {
+        round <= self.confirmed
     }
     /// Whether the oldest sync is next. No later transaction is applied before it.
     fn sync_is_due(&self) -> bool {

@@ -42,6 +42,21 @@ fn resumed_connection_gets_its_response_but_waits_for_the_sessions_write() {
 }
 
 #[test]
+fn leader_without_a_quorum_lets_no_resumed_connection_read() {
+    // The other voters may have committed a write of the session under a new leader. Server 4 is an observer.
+    for (logs_moves, to) in [(true, 3), (false, 3), (true, 4), (false, 4)] {
+        let (mut c, leader) = keeping(3, 1, |c, _| c.keep_connections = logs_moves);
+        let (_, session, password) = c.session(1);
+        c.run_until("delivery", Cluster::is_idle);
+        c.partitioned.extend([(1, leader), (2, leader)]);
+        let conn = c.open(to, session, password);
+        c.run_until("the response", |c| !c.got(to, conn).is_empty());
+        assert_eq!(c.got(to, conn), [Got::Connected { session, password }], "{logs_moves}, server {to}");
+        assert_eq!(c.servers[&to].conns[&conn].session, SessionId::NONE, "{logs_moves}, server {to}");
+    }
+}
+
+#[test]
 fn handshake_that_has_its_response_is_not_replayed_and_yields_to_a_newer_one() {
     for (id, is_leader_killed) in [(2, true), (2, false), (3, false)] {
         let (mut c, leader) = keeping(3, 0, |_, _| {});
