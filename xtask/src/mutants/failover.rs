@@ -62,6 +62,12 @@ pub const MUTANTS: &[Mutant] = &[
         edits: &[("replica/src/clients/suspension.rs", "(now + Millis(«timeout.0 / TIMEOUT_DIVISOR»)", "600_000")],
     },
     Mutant {
+        name: "failover-hides-membership",
+        what: "connections are kept although the new leader has changed the membership without a transaction",
+        like: "",
+        edits: &[("replica/src/failover.rs", "members != hold.members", "false")],
+    },
+    Mutant {
         name: "failover-always-closes",
         what: "a learner closes its connections when it has synchronised with the next leader",
         like: "",

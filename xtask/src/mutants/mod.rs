@@ -126,6 +126,7 @@ const GAPS: &[(&str, &str)] = &[
 /// Mutants that the simulator does not run or finds too rarely, and the `cargo test` arguments that must find each.
 const UNIT_TESTED: &[(&str, &[&str])] = &[
     ("archive-adopts-any-ensemble", &["-p", "oxkeeper-backup", "--lib"]),
+    ("failover-hides-membership", &["-p", "oxkeeper-replica", "--test", "ensemble"]),
     ("lost-list-counts", &["-p", "oxkeeper-zab", "--lib"]),
     ("foreign-log-read", &["-p", "oxkeeper-storage", "--test", "recovery"]),
 ];
