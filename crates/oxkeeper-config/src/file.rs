@@ -1,5 +1,7 @@
 //! The one place of this crate that touches the disk: reads a small text file.
 
+use std::collections::BTreeSet;
+use std::fmt::Display;
 use std::fs::File;
 use std::io::{self, ErrorKind, Read};
 use std::path::Path;
@@ -21,6 +23,19 @@ pub fn read_text(path: &Path) -> io::Result<Option<String>> {
         return Err(io::Error::new(ErrorKind::FileTooLarge, text));
     }
     crate::text::decode(&bytes).map(|(text, _)| Some(text))
+}
+
+/// The digest credentials in the file of an `--auth-file` option. Surrounding spaces may be a slip or part of the password, so
+/// such a line yields both readings; a session can hold both identities.
+pub fn read_digest_credentials(path: &Path) -> Result<Vec<String>, String> {
+    let wrong = |why: &dyn Display| format!("--auth-file {}: {why}", path.display());
+    let text = read_text(path).map_err(|error| wrong(&error))?.ok_or_else(|| wrong(&"no such file"))?;
+    match Vec::from_iter(text.split(['\r', '\n']).filter(|line| !line.trim().is_empty()))[..] {
+        [line] if line.contains(':') => {
+            Ok(BTreeSet::from([line, line.trim()]).into_iter().map(str::to_owned).collect())
+        }
+        _ => Err(wrong(&"expected one line, USER:PASSWORD")),
+    }
 }
 
 #[cfg(test)]

@@ -1,11 +1,13 @@
 //! Collects the options that a JVM started by ZooKeeper's scripts would see, so that no `-D` property is lost.
 //!
 //! From lowest to highest precedence: `JAVA_TOOL_OPTIONS`, `JDK_JAVA_OPTIONS`, the scripts' variables, the command line,
-//! `_JAVA_OPTIONS`. `@argfile` and `-XX:VMOptionsFile=` are expanded in place.
+//! `_JAVA_OPTIONS`. `@argfile` and `-XX:VMOptionsFile=` are expanded in place. A JAAS file that Java would find by other means
+//! is added as a last option.
 
 use std::collections::BTreeMap;
 use std::path::Path;
 
+use crate::login_config;
 use crate::report::{At, ConfigError};
 use crate::sources::ReadFile;
 
@@ -68,7 +70,14 @@ pub fn options(
     all.extend(from("command line", command_line.iter().map(|(key, value)| format!("-D{key}={value}"))));
     all.extend(split_quoted("_JAVA_OPTIONS", &value("_JAVA_OPTIONS"))?);
     let all = expand(all, "@", |path, text| Ok(split_argfile(path, text)), read_file)?;
-    expand(all, "-XX:VMOptionsFile=", split_quoted, read_file)
+    let mut all = expand(all, "-XX:VMOptionsFile=", split_quoted, read_file)?;
+    match login_config::implied_option(&all, variable, read_file) {
+        Ok(option) => all.extend(option),
+        // A client that does not log in only has fewer rights.
+        Err(_) if script == CLIENT => {}
+        Err(error) => return Err(error),
+    }
+    Ok(all)
 }
 
 type Options = Result<Vec<JvmOption>, ConfigError>;

@@ -2,7 +2,7 @@
 //!
 //! This crate owns names, syntax, defaults, ranges and the rules between keys; [`options`] lists all keys. It does not know
 //! what the server does with a setting. Parsing is pure: [`ServerConfig::load`] takes texts and a closure that reads a file,
-//! and [`read_text`] is the only function that touches the disk.
+//! such as [`read_text`]. Only the search for Java's installation looks at the disk by itself.
 //!
 //! The caller finds zoo.cfg (ZOOCFGDIR, ZOOCFG) and hands in SERVER_JVMFLAGS and JVMFLAGS; scripts that set
 //! ZOO_DATADIR_AUTOCREATE_DISABLE mean the property `zookeeper.datadir.autocreate=false`.
@@ -15,6 +15,7 @@ mod file;
 pub mod jvm;
 mod legacy;
 mod lint;
+mod login_config;
 mod nearest;
 pub mod options;
 pub mod properties;
@@ -29,6 +30,8 @@ pub mod text;
 
 pub use config::{Config, ServerConfig, usage};
 pub use data_dir::resolve_data_dir;
+#[doc(hidden)]
+pub use file::read_digest_credentials;
 pub use file::read_text;
 pub use lint::is_misspelling;
 pub use nearest::nearest_among;

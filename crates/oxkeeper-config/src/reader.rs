@@ -54,10 +54,7 @@ impl Reader {
         let row = self.row(name);
         let Kind::Int { min, max, default, .. } = row.kind else { panic!("{name} is no number") };
         let Some(found) = self.sources.find(row) else { return Ok(None) };
-        let number = match row.place {
-            Place::ZooCfg | Place::Members => found.value.parse::<i64>().ok(),
-            Place::Generic | Place::Property => decode(&found.value),
-        };
+        let number = number(row, &found);
         if let Some(number) = number.filter(|number| found.value.parse().is_ok_and(|decimal: i64| decimal != *number)) {
             self.warn(
                 &found,
@@ -184,9 +181,16 @@ impl Reader {
         self.sources.find(row).map(|found| found.value)
     }
 
+    /// A number or choice that is invalid gives way to the default, so it does not count as set.
     pub fn is_set(&mut self, name: &str) -> bool {
         let row = self.row(name);
-        self.sources.find(row).is_some()
+        self.sources.find(row).is_some_and(|found| match row.kind {
+            Kind::Int { min, max, .. } => {
+                number(row, &found).is_some_and(|number| (min..=max).contains(&number) || row.outside == Outside::Clamp)
+            }
+            Kind::Choice { allowed, .. } => allowed.iter().any(|word| word.eq_ignore_ascii_case(&found.value)),
+            _ => true,
+        })
     }
 
     /// A host to listen at, in the spelling of [`HostPort`], with `port`.
@@ -260,6 +264,13 @@ impl Reader {
             classes.sort();
             self.warn_all(format!("ignored, because Java classes cannot be loaded: {}", classes.join(", ")));
         }
+    }
+}
+
+fn number(row: &OptionDef, found: &Found) -> Option<i64> {
+    match row.place {
+        Place::ZooCfg | Place::Members => found.value.parse().ok(),
+        Place::Generic | Place::Property => decode(&found.value),
     }
 }
 

@@ -138,7 +138,10 @@ impl Section {
 /// Turns `file:/path`, `file:///path` and Kerberos's `FILE:/path` into a path.
 fn local_path(text: &str) -> PathBuf {
     match text.strip_prefix("file:") {
-        Some(url) => url.strip_prefix("//").unwrap_or(url).replace("%20", " ").into(),
+        Some(url) => {
+            let path = url.strip_prefix("//localhost").or(url.strip_prefix("//")).unwrap_or(url);
+            percent_encoding::percent_decode_str(path).decode_utf8_lossy().into_owned().into()
+        }
         None => text.strip_prefix("FILE:").unwrap_or(text).into(),
     }
 }

@@ -2,17 +2,17 @@
 //!
 //! This enforces policy in the tool. Only quorum TLS or SASL keeps other programs from reading the quorum port.
 
-use crate::error::{Result, cannot, fatal};
+use crate::error::{Result, fatal};
 use clap::Args;
 use oxkeeper_client::Login;
 use oxkeeper_client::blocking::{Client, Options};
 use oxkeeper_client::tls::{self, Tls};
-use oxkeeper_config::{ClientAuth, Config, EnsembleConfig, jvm, read_text};
+use oxkeeper_config::{ClientAuth, Config, EnsembleConfig, jvm, read_digest_credentials};
 use oxkeeper_tree::Tree;
 use oxkeeper_types::ensemble::HostPort;
 use oxkeeper_types::{Acl, ErrorCode, Id, Perms, path};
 use std::collections::BTreeSet;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -52,11 +52,8 @@ impl Credentials {
             options.connector = Arc::new(Tls::with_options(tls).map_err(fatal)?);
         }
         if let Some(file) = &self.auth_file {
-            let line = read_digest(file)?;
-            // Surrounding spaces may be a slip or part of the password. A session can hold both identities.
-            options
-                .auth
-                .extend(BTreeSet::from([&line, line.trim()]).into_iter().map(|text| ("digest".into(), text.into())));
+            let credentials = read_digest_credentials(file).map_err(fatal)?;
+            options.auth.extend(credentials.into_iter().map(|text| ("digest".into(), text.into())));
         }
         let connected = match Login::resolve(self.login.as_deref(), &properties).map_err(fatal)? {
             Some(login) => Client::connect_with_login(&servers, options, login),
@@ -107,13 +104,4 @@ fn client_addresses(config: &Config, ensemble: &EnsembleConfig, secure: bool) ->
         servers.insert(HostPort::new(host, address.port()).map_err(fatal)?.to_string());
     }
     Ok(Vec::from_iter(servers).join(","))
-}
-
-fn read_digest(file: &Path) -> Result<String> {
-    let text = read_text(file).map_err(cannot("read", file))?;
-    let text = text.ok_or_else(|| fatal(format!("--auth-file {}: no such file", file.display())))?;
-    match Vec::from_iter(text.split(['\r', '\n']).filter(|line| !line.trim().is_empty()))[..] {
-        [line] if line.contains(':') => Ok(line.into()),
-        _ => Err(fatal(format!("--auth-file {}: expected one line, USER:PASSWORD", file.display()))),
-    }
 }

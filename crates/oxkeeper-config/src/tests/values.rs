@@ -276,3 +276,12 @@ fn the_log_goes_where_and_as_far_as_its_keys_say() {
         ]
     );
 }
+
+#[test]
+fn an_invalid_snapshot_setting_does_not_count_as_set() {
+    for (line, is_default) in
+        [("snapCount=many", true), ("snapSizeLimitInKb=1GB", true), ("snapCount=1", false), ("snapCount=9", false)]
+    {
+        assert_eq!(load_all(&base(line), &[]).unwrap().proportional_snapshots, is_default, "{line}");
+    }
+}

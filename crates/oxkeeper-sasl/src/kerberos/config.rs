@@ -16,6 +16,8 @@ pub(crate) struct Krb5Config {
     defaults: BTreeMap<String, String>,
     /// The first line that Java accepts and MIT Kerberos skips or rejects.
     incompatibility: Option<Error>,
+    /// The `kdc` lines with several words. Only a program that contacts that realm's KDC is affected.
+    kdc_lists: Vec<String>,
     files: usize,
 }
 
@@ -40,6 +42,15 @@ impl Krb5Config {
     /// Fails unless the library will see the same settings.
     pub fn check(&self) -> Result<(), Error> {
         self.incompatibility.clone().map_or(Ok(()), Err)
+    }
+
+    /// Adds a likely cause to a failure to get a ticket.
+    pub fn explain(&self, error: Error) -> Error {
+        if self.kdc_lists.is_empty() {
+            return error;
+        }
+        let advice = "MIT Kerberos takes one address from each kdc line, and no comment; put each KDC on its own line";
+        Error::new(format!("{error}. {}: {advice}", self.kdc_lists.join(", "))).transient_if(error.is_transient())
     }
 
     fn read(&mut self, path: &Path) -> Result<(), Error> {
@@ -83,6 +94,8 @@ impl Krb5Config {
                 } else if value.is_empty() {
                     problem =
                         Some("MIT Kerberos rejects a key without a value; remove the line, or write \"\" after =");
+                } else if key.trim() == "kdc" && value.contains([' ', '\t', ',']) {
+                    self.kdc_lists.push(place());
                 } else if depth == 0 && section.eq_ignore_ascii_case("libdefaults") {
                     let key = key.trim().trim_end_matches('*');
                     self.defaults.entry(key.into()).or_insert_with(|| unquote(value).into());

@@ -51,6 +51,10 @@ fn checked_config() -> Result<Krb5Config, Error> {
     Krb5::new().map(|_| config)
 }
 
+fn explained(error: Error) -> Error {
+    Krb5Config::load(None).unwrap_or_default().explain(error)
+}
+
 /// Keeps the replay cache in memory, as Java does, unless the operator configured one. The library's default is in
 /// `/var/tmp`, which hardened containers cannot write.
 #[cfg(target_os = "linux")]
@@ -198,7 +202,7 @@ impl Tickets {
     }
 
     fn unusable(&self, error: Error) -> Error {
-        error.context(match (&self.principal, &self.own_cache, &self.keytab_error) {
+        explained(error).context(match (&self.principal, &self.own_cache, &self.keytab_error) {
             (Some(principal), Some(_), _) => format!("cannot log in as {principal} with the keytab"),
             (.., Some(keytab)) => format!("{keytab}, and there is no usable Kerberos ticket"),
             _ => "no usable Kerberos ticket (run kinit)".into(),
@@ -223,7 +227,7 @@ impl Tickets {
             let (mut context, target) = (Context::new(), Name::import(&server)?);
             let token = context
                 .initiate(&credential, &target, &[])
-                .map_err(|error| error.context(format!("cannot get a Kerberos ticket for {server}")))?;
+                .map_err(|error| explained(error).context(format!("cannot get a Kerberos ticket for {server}")))?;
             Ok((Initiated { context, credential, target }, token))
         })
     }

@@ -53,3 +53,17 @@ fn lines_that_the_library_would_misread_are_named() {
     check("text\n[libdefaults]\nkey = \"\"\n  [realms]\nA =\n{\n}\n").unwrap();
     assert_fails(Krb5Config::load(Some("/no/such/file")), "cannot read the Kerberos configuration /no/such/file");
 }
+
+#[test]
+fn several_kdcs_on_one_line_explain_a_failed_login() {
+    let explain = |kdcs: &str| {
+        let text = format!("[realms]\nA = {{\n  kdc = {kdcs}\n}}\n");
+        let config = with_files("kdc", &[("krb5.conf", &text)], |path| Krb5Config::load(Some(path)).unwrap());
+        config.check().expect("a server that only accepts tickets is not affected");
+        config.explain(Error::new("Invalid argument")).to_string()
+    };
+    for kdcs in ["a:88 b:88", "a,b", "a # main"] {
+        assert!(explain(kdcs).contains("krb5.conf line 3: MIT Kerberos takes one address"), "{kdcs}");
+    }
+    assert_eq!(explain("a:88"), "Invalid argument");
+}

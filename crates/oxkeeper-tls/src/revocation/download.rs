@@ -10,8 +10,10 @@ use tokio::net::TcpStream;
 use tokio::sync::watch;
 use url::{Position, Url};
 
-/// The default of Java's `com.sun.security.crl.timeout`. It covers the whole exchange.
+/// The default of Java's `com.sun.security.crl.timeout` and `readtimeout`. As there, it applies to the connect and to each read.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(15);
+/// Ends a download that never stalls for long enough. An OCSP response is small, and must arrive within [`TIMEOUT`].
+const CRL_TIME_MAX: Duration = Duration::from_secs(3600);
 const REDIRECTS_MAX: usize = 5;
 const HEADER_BYTES_MAX: usize = 64 << 10;
 
@@ -51,23 +53,33 @@ pub(super) fn fetch(
     let url = Url::parse(url).map_err(|error| Error::Unusable(format!("invalid URL ({error})")))?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(no_response)?;
     let mut cancelled = cancellation.0.subscribe();
+    let time_max = if ocsp_request.is_some() { TIMEOUT } else { CRL_TIME_MAX };
     let result = runtime.block_on(async {
         tokio::select! {
-            result = tokio::time::timeout(TIMEOUT, follow(url, ocsp_request, bytes_max)) => result,
+            result = within(time_max, follow(url, ocsp_request, bytes_max, TIMEOUT)) => result,
             _ = cancelled.wait_for(|is_cancelled| *is_cancelled) => Ok(Err(no_response("cancelled"))),
         }
     });
     // A name lookup cannot be cancelled, so it is left to end by itself.
     runtime.shutdown_background();
-    result.map_err(|_| no_response(format!("timed out after {} s", TIMEOUT.as_secs())))?
+    result?
 }
 
-async fn follow(mut url: Url, mut ocsp_request: Option<&[u8]>, bytes_max: usize) -> Result<Vec<u8>, Error> {
+async fn within<T>(limit: Duration, work: impl Future<Output = T>) -> Result<T, Error> {
+    tokio::time::timeout(limit, work).await.map_err(|_| no_response(format!("timed out after {} s", limit.as_secs())))
+}
+
+async fn follow(
+    mut url: Url,
+    mut ocsp_request: Option<&[u8]>,
+    bytes_max: usize,
+    step_max: Duration,
+) -> Result<Vec<u8>, Error> {
     for _ in 0..=REDIRECTS_MAX {
-        let response = send(&url, ocsp_request).await?;
+        let response = send(&url, ocsp_request, step_max).await?;
         let (status, location) = (response.status(), response.headers().get(header::LOCATION));
         if status == StatusCode::OK {
-            return read(response.into_body(), bytes_max).await;
+            return read(response.into_body(), bytes_max, step_max).await;
         }
         let Some(location) = location.filter(|_| status.is_redirection()) else {
             return Err(Error::Unusable(format!("HTTP status {}", status.as_u16())));
@@ -81,7 +93,7 @@ async fn follow(mut url: Url, mut ocsp_request: Option<&[u8]>, bytes_max: usize)
     Err(Error::Unusable(format!("more than {REDIRECTS_MAX} redirects")))
 }
 
-async fn send(url: &Url, ocsp_request: Option<&[u8]>) -> Result<Response<Incoming>, Error> {
+async fn send(url: &Url, ocsp_request: Option<&[u8]>, step_max: Duration) -> Result<Response<Incoming>, Error> {
     let target = &url[Position::BeforePath..Position::AfterQuery];
     let request = match ocsp_request {
         Some(_) => Request::post(target).header(header::CONTENT_TYPE, "application/ocsp-request"),
@@ -93,7 +105,7 @@ async fn send(url: &Url, ocsp_request: Option<&[u8]>) -> Result<Response<Incomin
         .map_err(|error| Error::Unusable(format!("invalid URL ({error})")))?;
 
     let host = url.host_str().unwrap_or_default().trim_matches(['[', ']']);
-    let socket = TcpStream::connect((host, url.port().unwrap_or(80))).await.map_err(no_response)?;
+    let socket = within(step_max, TcpStream::connect((host, url.port().unwrap_or(80)))).await?.map_err(no_response)?;
     let (mut sender, connection) = hyper::client::conn::http1::Builder::new()
         .title_case_headers(true)
         .max_buf_size(HEADER_BYTES_MAX)
@@ -102,13 +114,13 @@ async fn send(url: &Url, ocsp_request: Option<&[u8]>) -> Result<Response<Incomin
         .map_err(no_response)?;
     // Its errors reach the response or the body.
     tokio::spawn(connection);
-    sender.send_request(request).await.map_err(no_response)
+    within(step_max, sender.send_request(request)).await?.map_err(no_response)
 }
 
 /// The buffer grows with the bytes that arrive, whatever length the server announces.
-async fn read(mut body: Incoming, bytes_max: usize) -> Result<Vec<u8>, Error> {
+async fn read(mut body: Incoming, bytes_max: usize, step_max: Duration) -> Result<Vec<u8>, Error> {
     let mut bytes = Vec::new();
-    while let Some(frame) = body.frame().await {
+    while let Some(frame) = within(step_max, body.frame()).await? {
         let Ok(data) = frame.map_err(no_response)?.into_data() else { continue };
         if bytes.len() + data.len() > bytes_max {
             return Err(Error::Unusable(format!("larger than the limit of {} MiB", bytes_max >> 20)));
@@ -116,4 +128,38 @@ async fn read(mut body: Incoming, bytes_max: usize) -> Result<Vec<u8>, Error> {
         bytes.extend_from_slice(&data);
     }
     Ok(bytes)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::io::{Read, Write};
+
+    const STEP_MAX: Duration = Duration::from_secs(3);
+
+    /// Downloads 40 announced bytes, of which the server sends `sent` at ten per second.
+    fn trickle(sent: usize) -> Result<Vec<u8>, Error> {
+        let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let url = Url::parse(&format!("http://{}/crl", listener.local_addr().unwrap())).unwrap();
+        let server = std::thread::spawn(move || {
+            let (mut socket, _) = listener.accept().unwrap();
+            assert_ne!(socket.read(&mut [0; 1024]).unwrap(), 0);
+            socket.write_all(b"HTTP/1.1 200 OK\r\nContent-Length: 40\r\n\r\n").unwrap();
+            for _ in 0..sent {
+                std::thread::sleep(Duration::from_millis(100));
+                socket.write_all(b"x").unwrap();
+            }
+            socket
+        });
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+        let result = runtime.block_on(follow(url, None, 100, STEP_MAX));
+        server.join().unwrap();
+        result
+    }
+
+    #[test]
+    fn only_a_download_that_stalls_times_out() {
+        assert_eq!(trickle(40).unwrap(), [b'x'; 40]);
+        assert_eq!(trickle(1).unwrap_err().to_string(), "timed out after 3 s");
+    }
 }

@@ -126,7 +126,7 @@ impl Source {
     pub fn lists(&self, may_block: bool) -> Option<Lists> {
         let lists = self.lists.lock().unwrap_or_else(PoisonError::into_inner);
         let waits = lists.is_none() && (may_block || self.location.loads_quickly());
-        // Longer than a download, so that its failure is reported.
+        // Longer than a connect or a read may take, so that its failure is reported.
         let timeout = if waits { 2 * download::TIMEOUT } else { Duration::ZERO };
         let waited = self.attempted.wait_timeout_while(lists, timeout, |lists| lists.is_none());
         waited.unwrap_or_else(PoisonError::into_inner).0.clone()
