@@ -147,6 +147,9 @@ impl Job {
             (None, Some(op @ (OpCode::Exists | OpCode::GetData))) => {
                 let node = reading.readable(&read.path)?;
                 let bytes = node.data().filter(|_| op == OpCode::GetData).map_or(0, <[u8]>::len);
+                if !self.limits.is_repeated(read.op, node) {
+                    self.limits.allow(bytes + STAT_BYTES);
+                }
                 // Repeats are normal here: a join reads a node once for each row that has its key.
                 if !self.limits.add(reading.options, bytes + STAT_BYTES, false) {
                     return Err(OVER_LIMIT);
@@ -269,6 +272,7 @@ impl List {
             self.bytes += child.name().len() + data;
             bytes += data + if read.with_stats { STAT_BYTES } else { 0 };
         }
+        limits.allow(if self.is_repeated { 0 } else { bytes });
         if limits.add(reading.options, bytes, self.is_repeated) { Ok(()) } else { Err(OVER_LIMIT) }
     }
 }

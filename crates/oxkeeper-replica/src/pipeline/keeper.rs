@@ -7,7 +7,7 @@ use oxkeeper_proto::client::{CheckVersionRequest, CreateRequest, MultiResult, Re
 use oxkeeper_proto::jute::Writer;
 use oxkeeper_proto::txn::Txn;
 use oxkeeper_tree::Applied;
-use oxkeeper_types::{CreateMode, ErrorCode, OpCode, Perms, Stat, Xid, path};
+use oxkeeper_types::{CreateMode, ErrorCode, OpCode, Perms, Stat, Xid};
 
 /// Decides one part of a multi. An extension that changes nothing becomes a check record, which ZooKeeper applies
 /// without looking at the tree.
@@ -17,7 +17,9 @@ pub(crate) fn prepare(prep: &mut Prep, cx: &Context<'_>, part: Write<'_>) -> Res
     let path = match part {
         Write::Standard(op) => return prep.part(cx, op),
         Write::CheckNotExists(check) => {
-            if prep.pending_stat(cx, &check.path, Some(Perms::READ))?.is_some_and(|stat| has_version(&check, &stat)) {
+            // Like the create that it replaces in ClickHouse, a test of mere existence needs no READ.
+            let perms = (check.version != -1).then_some(Perms::READ);
+            if prep.pending_stat(cx, &check.path, perms)?.is_some_and(|stat| has_version(&check, &stat)) {
                 return Err(ErrorCode::NodeExists);
             }
             check.path
@@ -46,8 +48,8 @@ fn create_if_not_exists(prep: &mut Prep, cx: &Context<'_>, create: CreateRequest
     if !exists {
         return prep.create(cx, op, create);
     }
-    let parent = path::parent(&create.path).unwrap_or("/");
-    prep.pending_stat(cx, parent, Some(Perms::CREATE))?;
+    // Keeper needs CREATE on the parent even now. But ClickHouse sends this for every ancestor of a path, so a protected root
+    // would stop it, although it works there without the extensions.
     Ok(Txn::Check { path: create.path.into_owned(), version: -1 })
 }
 

@@ -16,6 +16,8 @@ use std::collections::BTreeSet;
 const RESPONSE_BYTES_MAX: usize = 128 << 20;
 /// How much of that may come from repeated reads, which would otherwise turn one large node into a huge response.
 const REPEATED_BYTES_MAX: usize = 4 << 20;
+/// The same as [`RESPONSE_BYTES_MAX`] for Keeper's reads. ClickHouse never splits one, and could read that much node by node.
+const KEEPER_BYTES_MAX: usize = 1 << 30;
 
 /// Bounds the size of a response that combines many nodes.
 #[derive(Debug, Default)]
@@ -24,9 +26,16 @@ pub(crate) struct ResponseLimits {
     seen: BTreeSet<(i32, u32)>,
     bytes: usize,
     repeated_bytes: usize,
+    /// What Keeper's reads may add to the limit: data that the response carries for the first time.
+    allowance: usize,
 }
 
 impl ResponseLimits {
+    /// Exempts these bytes from the standard limit, up to [`KEEPER_BYTES_MAX`]. The tree's size bounds them.
+    pub fn allow(&mut self, bytes: usize) {
+        self.allowance = (self.allowance + bytes).min(KEEPER_BYTES_MAX - RESPONSE_BYTES_MAX);
+    }
+
     /// Records an operation, and returns whether it repeats an earlier one.
     pub fn is_repeated(&mut self, op: i32, node: ViewNode) -> bool {
         !self.seen.insert((op, node.slot()))
@@ -38,7 +47,8 @@ impl ResponseLimits {
         self.repeated_bytes += if is_repeated { bytes } else { 0 };
         // A raised `jute.maxbuffer` raises both limits.
         let floor = options.record_bytes_max;
-        self.bytes <= RESPONSE_BYTES_MAX.max(floor) && self.repeated_bytes <= REPEATED_BYTES_MAX.max(floor)
+        self.bytes <= (RESPONSE_BYTES_MAX + self.allowance).max(floor)
+            && self.repeated_bytes <= REPEATED_BYTES_MAX.max(floor)
     }
 }
 
