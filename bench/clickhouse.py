@@ -7,11 +7,12 @@ The tests in tests/clickhouse start ClickHouse through this module too.
 """
 
 import argparse
-import importlib
+import importlib.util
 import multiprocessing
 import os
 import re
 import statistics
+import sys
 import time
 from collections.abc import Callable, Sequence
 from concurrent.futures import ProcessPoolExecutor
@@ -26,7 +27,11 @@ def open_session(directory: str, config: str) -> None:
     global SESSION
     # Without this, ClickHouse asks the cloud's metadata service for credentials.
     os.environ["AWS_EC2_METADATA_DISABLED"] = "true"
-    SESSION = importlib.import_module("chdb.session").Session(f"{directory}?config-file={config}")
+    # Importing the package opens and closes a session, after which S3Queue fails with "Shutdown was called".
+    package = importlib.util.find_spec("chdb")
+    assert package and package.submodule_search_locations, "run this with tests/clickhouse/python"
+    sys.path += package.submodule_search_locations
+    SESSION = importlib.import_module("_chdb").connect(f"{directory}?config-file={config}")
 
 
 def run(sql: str) -> str:
@@ -34,14 +39,17 @@ def run(sql: str) -> str:
     return str(SESSION.query(sql, "TabSeparated")).strip()
 
 
-def clickhouse(scope: Scope, servers: Sequence[Server], settings: str = "") -> Query:
-    """Starts ClickHouse in a child process, because chDB reads one configuration per process."""
+def clickhouse(scope: Scope, servers: Sequence[Server], settings: str = "", zookeeper: str = "") -> Query:
+    """Starts ClickHouse in a child process, because chDB reads one configuration per process.
+
+    `settings` adds top-level elements to the configuration, and `zookeeper` adds elements to <zookeeper>.
+    """
     nodes = "".join(f"<node><host>{HOST}</host><port>{server.port}</port></node>" for server in servers)
     config = scope.dir / "clickhouse.xml"
     config.write_text(f"""<clickhouse>
         <send_crash_reports><enabled>false</enabled><send_logical_errors>false</send_logical_errors></send_crash_reports>
         <s3><use_environment_credentials>false</use_environment_credentials></s3>
-        <zookeeper>{nodes}</zookeeper>
+        <zookeeper>{nodes}{zookeeper}</zookeeper>
         <zookeeper_load_balancing>in_order</zookeeper_load_balancing>
         <keeper_map_path_prefix>/maps</keeper_map_path_prefix>
         {settings}

@@ -8,8 +8,10 @@ from harness import (
     Server,
     certificate,
     digest,
+    ensemble,
     equal,
     free_port,
+    start_all,
     stores,
     wait,
 )
@@ -59,3 +61,27 @@ def test_quantile_window(scope):
     empty = b'updatelatency{quantile="0.5"} NaN'
     wait("a sample", lambda: empty not in server.request("/metrics").body)
     wait("an empty window", lambda: empty in server.request("/metrics").body)
+
+
+def test_incident_commands_use_only_the_forwarded_address(scope):
+    server = Server(scope, "IPAuthenticationProvider.usexforwardedfor=true").start().ready()
+    client = server.client()
+    for path, address in (("/proxy", "127.0.0.1"), ("/caller", "192.0.2.1")):
+        equal(client.call(1, path, "", 1, 31, "ip", address, 0), 0)
+    client.protect_root((31, "digest", digest("root")))
+    headers = {**ROOT, "X-Forwarded-For": "192.0.2.1"}
+    server.command("owner?path=/caller", headers).expect(200)
+    server.command("owner?path=/proxy", headers).expect(403)
+
+
+def test_events_and_status_after_a_restart_without_a_quorum(scope):
+    survivor, *others = ensemble(scope, 3, f"DigestAuthenticationProvider.superDigest={digest('root')}")
+    start_all([survivor, *others])
+    survivor.client().protect_root((31, "digest", digest("admin")))
+    for server in (*others, survivor):
+        server.stop()
+    survivor.start()
+    wait("the AdminServer", lambda: survivor.command("zabstate").status == 200)
+    for command, text in (("events?since=yesterday&zone=GMT%2B1", "crash"), ("status", "has no leader")):
+        survivor.command(command, ROOT).expect(200, text)
+        survivor.command(command, {"Authorization": "digest root:wrong"}).expect(403)

@@ -7,6 +7,7 @@ import os
 import signal
 import struct
 import sys
+import time
 import traceback
 from collections.abc import Callable
 from pathlib import Path
@@ -14,24 +15,34 @@ from pathlib import Path
 sys.path.insert(0, str(Path(__file__).resolve().parents[2] / "bench"))
 import wire
 from clickhouse import Query, clickhouse, fill, requests, scan
-from launcher import QUICK_JVM, Scope, Server, command, start_all
+from launcher import QUICK_JVM, TIMEOUT, Scope, Server, command, start_all
+from s3 import Bucket
 
-CHECK_NOT_EXISTS, CREATE_IF_NOT_EXISTS, CHECK_STAT, SYNC = 501, 502, 504, 9
+CHECK_NOT_EXISTS, CREATE_IF_NOT_EXISTS, CHECK_STAT, SET_ACL, SYNC = 501, 502, 504, 7, 9
 ANY_VERSION = struct.pack(">i", -1)
+READ_ACL = struct.pack(">ii", 1, 1) + wire.sized(b"world") + wire.sized(b"anyone")
 
 
 def equal(actual: object, expected: object) -> None:
     assert actual == expected, f"expected {expected!r}, got {actual!r}"
 
 
-def start(scope: Scope, layout: str) -> list[Server]:
+def await_result(query: Query, sql: str, expected: str) -> None:
+    deadline = time.monotonic() + TIMEOUT
+    while (result := query(sql)) != expected:
+        assert time.monotonic() < deadline, f"{sql}: expected {expected!r}, got {result!r}"
+        time.sleep(0.05)
+
+
+def start(scope: Scope, layout: str, *settings: str) -> list[Server]:
     """One letter per server: `o` for Oxkeeper, `j` for ZooKeeper. The last one leads."""
     programs = [command("3.9.5" if kind == "j" else os.environ["OXKEEPER_BIN"]) for kind in layout]
     servers = [Server(scope, program=program, myid=n + 1) for n, program in enumerate(programs)]
     members = [server.member() for server in servers if len(servers) > 1]
     for server in servers:
         # The long tick keeps connections open through an election on a slow machine.
-        server.configure("keeperExtensions=true\ntickTime=10000\npreAllocSize=1024\nadmin.enableServer=false", *members)
+        common = "keeperExtensions=true\ntickTime=10000\npreAllocSize=1024\nadmin.enableServer=false"
+        server.configure(common, *members, *settings)
     start_all(servers[-2:])
     start_all(servers[:-2])
     return servers
@@ -118,6 +129,17 @@ def test_keeper_map(scope: Scope) -> None:
     equal(query(f"SELECT sum(length(map.value)) {join}"), "10000000")
 
 
+def test_large_reads_work_as_without_the_extensions(scope: Scope) -> None:
+    """With one thread, the scan's response exceeds 128 MiB and the lookup's request 16 MiB."""
+    query = clickhouse(scope, start(scope, "o", "jute.maxbuffer=16000000"))
+    query("CREATE TABLE map (key String, value String) ENGINE = KeeperMap('/map') PRIMARY KEY key")
+    key = "leftPad(toString(number), 200, 'k')"
+    for first in range(0, 70_000, 5000):
+        query(f"INSERT INTO map SELECT {key}, repeat('v', 2100) FROM numbers({first}, 5000)")
+    for condition in ("1", f"key IN (SELECT {key} FROM numbers(70000))"):
+        equal(query(f"SELECT sum(length(value)) FROM map WHERE {condition} SETTINGS max_threads = 1"), "147000000")
+
+
 def test_transactions_use_list_with_data(scope: Scope) -> None:
     query = clickhouse(scope, start(scope, "o"), "<allow_experimental_transactions>1</allow_experimental_transactions>")
     query("CREATE TABLE t (n UInt64) ENGINE = MergeTree ORDER BY n")
@@ -145,6 +167,50 @@ def test_oversized_insert_fails_once_and_keeps_the_session(scope: Scope) -> None
 def test_replicated_tables(scope: Scope) -> None:
     servers = start(scope, "ooo")
     create_and_drop_replicas(clickhouse(scope, servers[:1]), servers[0])
+
+
+def test_s3_queue(scope: Scope) -> None:
+    """Two consumers share a queue. Their replacements must skip the files that the server records as processed."""
+    [server], bucket = start(scope, "o"), Bucket(scope)
+    query = clickhouse(scope, [server])
+    for mode, settings in (("ordered", ", buckets = 2"), ("unordered", "")):
+        queue = f"""(n UInt64) ENGINE = S3Queue('{bucket.url}/{mode}/*.csv', NOSIGN, 'CSV')
+            SETTINGS mode = '{mode}', keeper_path = '/queues/{mode}', processing_threads_num = 2,
+            polling_min_timeout_ms = 50, polling_max_timeout_ms = 50{settings}"""
+        query(f"CREATE TABLE {mode} (n UInt64) ENGINE = MergeTree ORDER BY n")
+        for files in (20, 40):
+            bucket.objects |= {f"{mode}/{n:03}.csv": f"{n}\n".encode() for n in range(files)}
+            for name in "ab":
+                query(f"CREATE TABLE {mode}_{name} {queue}" if files == 20 else f"ATTACH TABLE {mode}_{name}")
+                query(f"CREATE MATERIALIZED VIEW {name} TO {mode} AS SELECT n FROM {mode}_{name}")
+            await_result(query, f"SELECT uniqExact(n) FROM {mode}", str(files))
+            for name in "ab":
+                query(f"DETACH TABLE {mode}_{name} SYNC")
+                query(f"DROP TABLE {name} SYNC")
+            equal(query(f"SELECT n FROM {mode} ORDER BY n").split(), [str(n) for n in range(files)])
+    equal(len(children(synced(server), "/queues/unordered/processed")), 40)
+
+
+def use_identity_below_a_read_only_root(scope: Scope, settings: str) -> None:
+    """With the extensions, ClickHouse sends create-if-not-exists for every ancestor, including the children of the root."""
+    [server] = start(scope, "o", settings)
+    client = wire.Client(server.port)
+    for path in ("/clickhouse", "/maps", "/maps/map", "/tables"):
+        client.call(wire.create(path))
+    client.call(wire.operation(SET_ACL, "/", READ_ACL + ANY_VERSION))
+    query = clickhouse(scope, [server], zookeeper="<identity>user:password</identity>")
+    query("CREATE TABLE t (n UInt64) ENGINE = ReplicatedMergeTree('/tables/shard/t', 'a') ORDER BY n")
+    equal(children(client, "/tables"), ["shard"])
+    fill(query, "map", 10)
+    scan(query, "map", 10)
+
+
+def test_identity_with_extensions(scope: Scope) -> None:
+    use_identity_below_a_read_only_root(scope, "keeperExtensions=true")
+
+
+def test_identity_without_extensions(scope: Scope) -> None:
+    use_identity_below_a_read_only_root(scope, "keeperExtensions=false")
 
 
 def test_leader_kill(scope: Scope) -> None:

@@ -88,11 +88,14 @@ async function inspect(name) {
     faults.push(`${name} is wider than the window`);
 }
 
-async function inspectBothLayouts(name) {
+/** With `isWhole`, no table may need scrolling on a phone. */
+async function inspectBothLayouts(name, isWhole = false) {
   await inspect(name);
   await page.emulateMedia({ colorScheme: "dark" });
   await page.setViewportSize({ width: 375, height: 860 });
   await inspect(`${name}-narrow`);
+  const isCut = () => [...document.querySelectorAll(".scroll")].some((box) => box.scrollWidth > box.clientWidth);
+  if (isWhole && (await page.evaluate(isCut))) faults.push(`${name} hides columns in a narrow window`);
   await page.emulateMedia({ colorScheme: "light" });
   await page.setViewportSize(DESKTOP);
 }
@@ -202,7 +205,8 @@ test("a search has loading and empty states", async () => {
 });
 
 test("rankings list the largest and the most watched nodes", async () => {
-  await follow("Top nodes");
+  await follow("Activity");
+  await follow("Largest");
   await see("200 B", page.getByRole("row", { name: "routing-table" }));
   await inspect("top");
   await follow("Most watched");
@@ -212,7 +216,7 @@ test("rankings list the largest and the most watched nodes", async () => {
 test("sessions show addresses from every member, ephemerals and watches", async () => {
   await follow("Sessions");
   for (const { session, address } of clients) await see(address, page.getByRole("row", { name: session }));
-  await inspectBothLayouts("sessions");
+  await inspectBothLayouts("sessions", true);
   await page.getByLabel("Filter by ID").fill(client.address);
   await see(/^1 session$/);
   await open("/services/checkout/leader");
@@ -226,12 +230,12 @@ fullTest("activity names the busiest client and subtree", async () => {
   await underLoad([client], async () => {
     await follow("Activity");
     await see(CONFIG, region("Top clients").getByRole("row", { name: client.session }));
-    await inspectBothLayouts("activity");
+    await inspectBothLayouts("activity", true);
     await follow("Identities");
     await see("app", region("Top clients"));
     await follow("Paths and growth");
     await see("127.0.0.1", region("Top paths").getByRole("row", { name: CONFIG }));
-    await inspectBothLayouts("paths");
+    await inspectBothLayouts("paths", true);
   });
   await follow("127.0.0.1", region("Top paths"));
   await see(client.session, region("Clients"));
@@ -240,6 +244,27 @@ fullTest("activity names the busiest client and subtree", async () => {
   await page.getByLabel("Below").fill("nowhere");
   await press("Show");
   await see("The request failed");
+});
+
+test("events fit a phone, and take their own dates as a start", async () => {
+  await follow("Events");
+  await see("leads epoch", region("Newest first"));
+  await inspectBothLayouts("events", true);
+  const newest = await region("Newest first").getByRole("cell").first().textContent();
+  await page.getByLabel("Since").fill(newest);
+  await Promise.all([
+    page.waitForResponse((response) => /events\?since=./.test(response.url()) && response.ok()),
+    press("Show"),
+  ]);
+  await see(newest, region("Newest first"));
+});
+
+fullTest("activity links a missing path to the nearest node", async () => {
+  await follow("Activity");
+  await follow("Paths and growth");
+  const link = region("Top paths").getByRole("link", { name: "/no-such-node" });
+  await until(() => client.get("/no-such-node").catch(() => link.isVisible()));
+  assert.equal(await link.getAttribute("href"), "/ui/tree/");
 });
 
 fullTest("a lock shows its holder and waiters, and passes on when the holder's session is ended", async () => {

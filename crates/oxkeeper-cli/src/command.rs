@@ -3,6 +3,7 @@
 use crate::arguments::{Arguments, CommandOption, Takes};
 use crate::failure::{Failure, Outcome};
 use crate::shell::Shell;
+use oxkeeper_config::nearest_among;
 use std::future::Future;
 use std::pin::Pin;
 
@@ -114,6 +115,12 @@ impl Table {
 
     pub fn find(self, name: &str) -> Option<&'static Command> {
         self.iter().find(|command| command.name == name)
+    }
+
+    /// What follows the name of an unknown command in a message.
+    pub fn advice(self, name: &str) -> String {
+        let nearest = nearest_among(name, self.iter().map(|command| command.name));
+        format!("{}'help' lists the commands", nearest.map_or(String::new(), |name| format!("did you mean '{name}'? ")))
     }
 
     /// The usage that ZooKeeper prints for an unknown command. It lists no extensions.

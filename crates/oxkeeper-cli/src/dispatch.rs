@@ -48,12 +48,13 @@ pub async fn run(shell: &mut Shell, table: Table, words: &[String]) -> Outcome {
     // ZooKeeper has no `help`, and prints its usage as for any unknown command.
     let wants_usage = shell.options.is_zkcli && words == ["help"];
     let Some(command) = table.find(name).filter(|_| !wants_usage) else {
-        if shell.is_interactive && !wants_usage {
-            let message = format!("unknown command '{name}'; 'help' lists the commands");
-            return Err(Failure { message, exit_code: EXIT_NOT_FOUND });
-        }
-        shell.printer.err(&table.usage());
-        let message = format!("Command not found: Command not found {name}");
+        let (advice, zkcli) = (table.advice(name), format!("Command not found: Command not found {name}"));
+        let message = match (shell.is_interactive && !wants_usage, shell.options.is_zkcli) {
+            (true, _) => format!("unknown command '{name}'; {advice}"),
+            // Scripts may look for ZooKeeper's line.
+            (false, false) => format!("{zkcli}\n{advice}"),
+            (false, true) => format!("{}\n{zkcli}", table.usage()),
+        };
         return Err(Failure { message, exit_code: EXIT_NOT_FOUND });
     };
     let state = shell.client().current_state();

@@ -41,8 +41,10 @@ mod words;
 #[doc(hidden)]
 #[allow(deprecated)]
 pub use legacy::export;
+#[doc(hidden)]
+pub use signals::ignores_hangup;
 
-use failure::Failure;
+use failure::{Failure, Outcome};
 use options::{Start, StartOptions};
 use output::Output;
 use printer::Printer;
@@ -67,14 +69,28 @@ pub fn has_command(name: &str) -> bool {
 /// Prints the result of `oxkeeper changes` as the shell's `changes` does.
 #[doc(hidden)]
 pub fn print_changes(result: &serde_json::Value, is_json: bool) -> ExitCode {
+    print_result(incident::changes::print, result, is_json)
+}
+
+/// Prints the result of `oxkeeper events` as the shell's `events` does.
+#[doc(hidden)]
+pub fn print_events(result: &serde_json::Value, is_json: bool) -> ExitCode {
+    print_result(commands::events::print, result, is_json)
+}
+
+fn print_result(
+    print: fn(&Printer, &serde_json::Value) -> Outcome,
+    result: &serde_json::Value,
+    is_json: bool,
+) -> ExitCode {
     let printer = Printer::new(if is_json { Output::Json } else { Output::Simple }, false);
-    let outcome = incident::changes::print(&printer, result);
+    let outcome = print(&printer, result);
     ExitCode::from(printer.check_output().and(outcome).map_or_else(report, |()| 0))
 }
 
 fn start(words: Vec<String>, is_zkcli: bool) -> ExitCode {
     let options = match StartOptions::read(words) {
-        Ok(Start::Shell(options)) => StartOptions { is_zkcli, ..options },
+        Ok(Start::Shell(options)) => StartOptions { is_zkcli, ..*options },
         Ok(Start::Help) => {
             let printer = Printer::new(Output::Simple, false);
             printer.out(&options::help(table::COMMANDS.iter().map(|command| command.name)));
@@ -86,6 +102,13 @@ fn start(words: Vec<String>, is_zkcli: bool) -> ExitCode {
         }
         Err(wrong) => return report(Failure::usage(wrong)).into(),
     };
+    if let Some(text) = requested_help(&options) {
+        let printer = Printer::new(options.output, true);
+        printer.begin_answer();
+        let printed = text.map(|text| printer.out(&text));
+        printer.end_answer();
+        return ExitCode::from(printed.and(printer.check_output()).map_or_else(report, |()| 0));
+    }
     let properties = match settings::Properties::gather(&options) {
         Ok(properties) => properties,
         Err(failure) => return report(failure).into(),
@@ -104,6 +127,17 @@ fn start(words: Vec<String>, is_zkcli: bool) -> ExitCode {
     // A session that lives on does so without a last word to the server.
     runtime.shutdown_background();
     ExitCode::from(code)
+}
+
+/// The help that the command line asks for, which needs no server.
+fn requested_help(options: &StartOptions) -> Option<Result<String, Failure>> {
+    let name = match Vec::from_iter(options.command.iter().map(String::as_str))[..] {
+        [name, "--help"] if has_command(name) => Some(name),
+        ["help", name] => Some(name),
+        ["help"] if !options.is_zkcli => None,
+        _ => return None,
+    };
+    Some(commands::help::text(table::COMMANDS, name))
 }
 
 fn report(failure: Failure) -> u8 {

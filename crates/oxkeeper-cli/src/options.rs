@@ -27,11 +27,12 @@ Options:
   --login USER[:PASSWORD]|kerberos|JAAS_FILE
                                Log in with SASL; a missing password comes from
                                OXKEEPER_PASSWORD or a prompt
+  --auth-file FILE             Add the digest credentials in FILE, USER:PASSWORD
   --tls-ca FILE                Use TLS and trust the CAs in this PEM file
   --tls-cert FILE              Client certificate (PEM), optionally with its key
   --tls-key FILE               Client key (PEM), if it is in a separate file
   --output simple|json|table   Output format [default: simple]
-  --quiet                      Omit the greeting, events and progress bars
+  --quiet                      Omit the greeting, prompts, events and progress
   --help, -h                   Print help
 
 The options of zkCli.sh also work with one hyphen, as in -server.
@@ -47,7 +48,7 @@ Commands:
 /// What the shell is to do.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Start {
-    Shell(StartOptions),
+    Shell(Box<StartOptions>),
     Help,
     /// Supervise the program of a `lock`, with this grace period.
     Watchdog(Duration),
@@ -65,6 +66,7 @@ pub struct StartOptions {
     pub properties: BTreeMap<String, String>,
     /// The value of `--login`, which may contain a password.
     pub login: Option<String>,
+    pub auth_file: Option<PathBuf>,
     /// Files for TLS.
     pub tls: PemFiles,
     pub output: Output,
@@ -85,6 +87,7 @@ impl Default for StartOptions {
             client_configuration: None,
             properties: BTreeMap::new(),
             login: None,
+            auth_file: None,
             tls: PemFiles::default(),
             output: Output::Simple,
             quiet: false,
@@ -117,6 +120,7 @@ impl StartOptions {
                     options.client_configuration = Some(value("a properties file")?.into())
                 }
                 "-login" | "--login" => options.login = Some(value("USER[:PASSWORD], kerberos or a JAAS file")?),
+                "--auth-file" => options.auth_file = Some(value("a file with USER:PASSWORD")?.into()),
                 "--tls-ca" => options.tls.issuers = Some(value("a PEM file with CA certificates")?.into()),
                 "--tls-cert" => options.tls.certificate = Some(value("a PEM file with a certificate")?.into()),
                 "--tls-key" => options.tls.key = Some(value("a PEM file with a key")?.into()),
@@ -149,7 +153,7 @@ impl StartOptions {
                 return Err(format!("option {name} takes no value"));
             }
         }
-        Ok(Start::Shell(options))
+        Ok(Start::Shell(options.into()))
     }
 }
 
@@ -200,7 +204,7 @@ mod tests {
             command: vec!["ls".into(), "-s".into(), "/".into(), "-r".into()],
             ..StartOptions::default()
         };
-        assert_eq!(given, Ok(Start::Shell(expected)));
+        assert_eq!(given, Ok(Start::Shell(expected.into())));
     }
 
     #[test]

@@ -44,7 +44,7 @@ fn read_lines(shell: &mut Shell) {
         Err(error) => vec![Err(error)],
     });
     while !shell.is_leaving {
-        if shell.printer.output() == Output::Simple {
+        if shell.printer.output() == Output::Simple && !shell.options.quiet {
             shell.printer.prompt(&shell.prompt());
         }
         match lines.next() {

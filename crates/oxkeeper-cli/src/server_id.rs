@@ -10,20 +10,25 @@ use tokio::time::timeout;
 
 const TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Opens a short session on `server`. `None` if that fails, or if the client may not read the membership.
-pub async fn query(shell: &Shell, server: &str) -> Option<i64> {
+/// Opens a short session on `server`, and returns its ID and those of all members. `None` if that fails, or if the client may
+/// not read the membership.
+pub async fn query(shell: &Shell, server: &str) -> Option<(Option<i64>, Vec<i64>)> {
     let client = shell.connect_beside(server, false).await.ok()?;
     let membership = client.config().timeout(TIMEOUT).await;
     let session = client.session();
     // A session that cannot be closed expires.
     let _ = timeout(TIMEOUT, client.close()).await;
-    issuer(session, &String::from_utf8_lossy(&membership.ok()?.0))
+    let membership = String::from_utf8_lossy(&membership.ok()?.0).into_owned();
+    Some((issuer(session, &membership), members(&membership).collect()))
+}
+
+fn members(membership: &str) -> impl Iterator<Item = i64> {
+    membership.lines().filter_map(|line| line.strip_prefix("server.")?.split_once('=')?.0.parse().ok())
 }
 
 /// The only member that can have issued `session`.
 fn issuer(session: SessionId, membership: &str) -> Option<i64> {
-    let ids = membership.lines().filter_map(|line| line.strip_prefix("server.")?.split_once('=')?.0.parse().ok());
-    let mut candidates = ids.filter(|id: &i64| *id as u8 == session.0.to_be_bytes()[0]);
+    let mut candidates = members(membership).filter(|id| *id as u8 == session.0.to_be_bytes()[0]);
     candidates.next().filter(|_| candidates.next().is_none())
 }
 

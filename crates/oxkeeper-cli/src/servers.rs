@@ -28,6 +28,8 @@ pub struct Answer {
     pub product: String,
     /// `srvr` does not report it; see `server_id`.
     pub id: Option<i64>,
+    /// The IDs of all members, if the client may read them.
+    pub members: Vec<i64>,
     pub zxid: i64,
     /// Least, mean and greatest.
     pub latency: String,
@@ -124,6 +126,7 @@ mod tests {
         let text = "Zookeeper version: 3.9.5-abc, built on 2026-01-01 00:00 UTC\nLatency min/avg/max: 0/0.5/12\nReceived: 10\n\
                     Sent: 9\nConnections: 2\nOutstanding: 0\nZxid: 0x10000000a\nMode: follower\nNode count: 7\n";
         let due = Answer {
+            members: Vec::new(),
             mode: "follower".into(),
             version: "3.9.5".into(),
             product: "ZooKeeper 3.9.5".into(),

@@ -6,7 +6,7 @@ use crate::options::StartOptions;
 use crate::terminal;
 use oxkeeper_client::tls::{Tls, TlsError, properties as tls};
 use oxkeeper_client::{Builder, Client, Login, Tcp, Transport};
-use oxkeeper_config::{jvm, properties, read_text};
+use oxkeeper_config::{jvm, properties, read_digest_credentials, read_text};
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
@@ -21,12 +21,14 @@ const SRV_REFRESH: &str = "zookeeper.hostProvider.dnsSrvRefreshIntervalSeconds";
 /// A request that is to wait for good.
 const FOREVER: Duration = Duration::from_secs(365 * 24 * 3600);
 
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Default)]
 pub struct Properties {
     values: BTreeMap<String, String>,
     /// Connections are under TLS.
     tls: Option<Tls>,
     login: Option<Login>,
+    /// From `--auth-file`.
+    digests: Vec<String>,
     /// Why the JAAS properties gave no login.
     login_warning: Option<String>,
 }
@@ -40,6 +42,9 @@ impl Properties {
         let mut gathered = Properties { values, ..Properties::default() };
         if let Some(file) = &options.client_configuration {
             gathered.take_file(file)?;
+        }
+        if let Some(file) = &options.auth_file {
+            gathered.digests = read_digest_credentials(file).map_err(Failure::usage)?;
         }
         let wrong = |error: TlsError| Failure::usage(error.to_string());
         gathered.tls = Tls::from_properties(&|key| gathered.values.get(key).cloned(), &options.tls).map_err(wrong)?;
@@ -133,6 +138,7 @@ impl Properties {
         if let Some(login) = &self.login {
             builder = builder.login(login.clone());
         }
+        builder = self.digests.iter().fold(builder, |builder, text| builder.auth("digest", text.as_bytes()));
         left_out.extend(self.login_warning.clone());
         Ok((builder, left_out))
     }

@@ -8,6 +8,7 @@ use crate::printer::Printer;
 use crate::settings::Properties;
 use crate::{terminal, words};
 use oxkeeper_client::{Builder, Call, Client, ClientError, ConnectString, Transport};
+use oxkeeper_proto::extension::command::IncidentQuery;
 use std::borrow::Cow;
 use std::sync::Arc;
 use std::time::Duration;
@@ -142,6 +143,13 @@ impl Shell {
             false => parse(server).map(|hosts| builder.impatient().start(&hosts))?,
         };
         client.map_err(|error| Failure::new(error.to_string()))
+    }
+
+    /// A connection for incident queries alone, which a server accepts even without a quorum.
+    pub fn connect_without_session(&self) -> Result<Client, Failure> {
+        let (session, password) = IncidentQuery::SESSIONLESS;
+        let started = self.builder()?.resume(session, password).impatient().start(&parse(&self.server)?);
+        started.map_err(|error| Failure::new(error.to_string()))
     }
 
     /// Whether there is somebody to be asked before what cannot be taken back: never in a script, nor behind the name of the program.

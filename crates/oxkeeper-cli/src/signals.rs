@@ -59,16 +59,23 @@ pub fn uncaught_interrupt() -> io::Result<impl Future<Output = ()>> {
     Ok(async move { while stream.recv().await.is_some() && !UNCAUGHT.load(SeqCst) {} })
 }
 
-fn listen(signal: Signal) -> io::Result<Option<unix::Signal>> {
+fn handler(signal: Signal) -> libc::sighandler_t {
     // SAFETY: all zeros is a valid `sigaction`, and with a null new action the call only writes the current one to it.
-    let handler = unsafe {
+    unsafe {
         let mut action: libc::sigaction = mem::zeroed();
         libc::sigaction(signal.as_raw(), ptr::null(), &mut action);
         action.sa_sigaction
-    };
-    match handler {
-        // Started by nohup.
-        libc::SIG_IGN if signal == Signal::HUP => return Ok(None),
+    }
+}
+
+/// Whether this process was started by `nohup`, or in a like way.
+pub fn ignores_hangup() -> bool {
+    handler(Signal::HUP) == libc::SIG_IGN
+}
+
+fn listen(signal: Signal) -> io::Result<Option<unix::Signal>> {
+    match handler(signal) {
+        _ if signal == Signal::HUP && ignores_hangup() => return Ok(None),
         libc::SIG_DFL => {
             signal_hook::flag::register_conditional_default(signal.as_raw(), UNCAUGHT.clone())?;
         }

@@ -51,14 +51,19 @@ pub fn first(text: &str) -> Option<(String, &str)> {
     Some((word.to_string(), after))
 }
 
-/// The text of `$'...'`, in which a backslash takes the meaning from what follows.
+/// The text of `$'...'`. `\x27` is a single quote, and any other backslash protects the next character.
 pub fn unescape(text: &str) -> String {
-    let mut chars = text.chars();
-    let mut plain = String::new();
-    while let Some(c) = chars.next() {
-        plain.push(if c == '\\' { chars.next().unwrap_or(c) } else { c });
+    let (mut plain, mut rest) = (String::new(), text);
+    while let Some((before, after)) = rest.split_once('\\') {
+        let mut chars = after.chars();
+        let (c, after) = after
+            .strip_prefix("x27")
+            .map_or_else(|| (chars.next().unwrap_or('\\'), chars.as_str()), |after| ('\'', after));
+        plain += before;
+        plain.push(c);
+        rest = after;
     }
-    plain
+    plain + rest
 }
 
 #[cfg(test)]
@@ -76,6 +81,7 @@ mod tests {
             ("set /a a\\ b", vec!["set", "/a", "a\\", "b"]),
             ("get $'/it\\'s \"so\" \\\\'", vec!["get", "/it's \"so\" \\"]),
             ("set /a $'open end", vec!["set", "/a", "$'open", "end"]),
+            (r"get $'/it\x27s\\x27'", vec!["get", r"/it's\x27"]),
             ("   ", vec![]),
         ] {
             assert_eq!(split(line), words, "{line:?}");

@@ -56,6 +56,7 @@ pub struct Export {
 pub struct Writer<W: Write> {
     out: W,
     is_first: bool,
+    has_text: bool,
     counters: Counters,
 }
 
@@ -63,7 +64,12 @@ impl<W: Write> Writer<W> {
     /// `path` is where the entries come from.
     pub fn begin(mut out: W, path: &str) -> io::Result<Writer<W>> {
         write!(out, r#"{{"format":"{FORMAT}","path":{},"nodes":["#, serde_json::to_string(path)?)?;
-        Ok(Writer { out, is_first: true, counters: Counters::default() })
+        Ok(Writer { out, is_first: true, has_text: true, counters: Counters::default() })
+    }
+    /// Writes all data as base64, whose size is predictable. Escapes can make text six times as long.
+    #[must_use]
+    pub fn without_text(self) -> Writer<W> {
+        Writer { has_text: false, ..self }
     }
     /// Like [`Writer::write`], and keeps the node's sequence counter.
     pub fn write_with_stat(&mut self, entry: &Entry, stat: &Stat) -> io::Result<()> {
@@ -71,7 +77,7 @@ impl<W: Write> Writer<W> {
         self.write(entry)
     }
     pub fn write(&mut self, entry: &Entry) -> io::Result<()> {
-        let text = std::str::from_utf8(&entry.data).ok().map(str::to_owned);
+        let text = std::str::from_utf8(&entry.data).ok().filter(|_| self.has_text).map(str::to_owned);
         let record = Record {
             path: entry.path.clone(),
             base64: text.is_none().then(|| BASE64_STANDARD.encode(&entry.data)),

@@ -1,6 +1,6 @@
 //! The ways to write a time for `--at` and `--since`: whatever Oxkeeper, ZooKeeper and `date` print.
 
-use jiff::civil::DateTime;
+use jiff::civil::{DateTime, Time};
 use jiff::tz::{Offset, TimeZone};
 use jiff::{Span, SpanRelativeTo, Timestamp, Zoned};
 use oxkeeper_types::Zxid;
@@ -10,14 +10,17 @@ const EXPECTED: &str = "expected a zxid such as 0x100000a2f, or a time such as 2
                         '2026-03-01 10:30 +0100' or '5m ago'. Timestamps from the logs, txnlog and date work too";
 
 /// Without the zone, which may be any word.
-const LAYOUTS: [&str; 7] = [
+const LAYOUTS: [&str; 10] = [
     "%m/%d/%y, %I:%M:%S %p",   // txnlog
     "%a %b %d %H:%M:%S %Y",    // date, stat and snapshot
     "%a %b %d %I:%M:%S %p %Y", // date in English locales
     "%a %d %b %H:%M:%S %Y",
     "%a %d %b %Y %H:%M:%S",
     "%a %d %b %Y %I:%M:%S %p",
-    "%a, %d %b %Y %H:%M:%S", // date -R
+    "%a, %d %b %Y %H:%M:%S",  // date -R
+    "%b %d, %Y, %H:%M:%S",    // the console
+    "%b %d, %Y, %I:%M:%S %p", // browsers in English locales
+    "%d %b %Y, %H:%M:%S",
 ];
 
 /// Abbreviations with one meaning, and their offsets in hours. CST, IST, BST and PST have several.
@@ -43,20 +46,68 @@ pub enum Since {
 }
 
 impl Since {
-    /// A zxid, a time, or a duration that ends now.
+    /// A zxid, a time, or a duration that ends now. A time without a zone is this machine's local time.
     pub fn parse(text: &str) -> Result<Since, String> {
-        let (text, now) = (text.trim(), Zoned::now());
+        Since::parse_in(text, None)
+    }
+
+    /// Like [`Since::parse`], for a user whose time zone has this UTC offset, such as `+01:00`.
+    pub fn parse_in(text: &str, zone: Option<&str>) -> Result<Since, String> {
+        let fixed = |zone| offset(zone).map(TimeZone::fixed).ok_or("zone: expected a UTC offset such as +01:00");
+        let zone = zone.map(fixed).transpose()?.unwrap_or_else(TimeZone::system);
+        Since::parse_at(text, &Timestamp::now().to_zoned(zone))
+    }
+
+    fn parse_at(text: &str, now: &Zoned) -> Result<Since, String> {
+        let text = text.trim();
         if let Some(zxid) = parse_hex(text) {
             return Ok(Since::Zxid(Zxid(zxid)));
         }
-        // A bare number or a time of day would be ambiguous.
-        let is_duration = text.ends_with(char::is_alphabetic) && parse_duration(text).is_ok();
-        let time = parse(&if is_duration { format!("{text} ago") } else { text.to_owned() }, &now)?;
+        // A bare number would be ambiguous, and a time of day also reads as a duration.
+        let span = text.strip_prefix('-').unwrap_or(text);
+        let is_duration = span.ends_with(char::is_alphabetic) && parse_duration(span).is_ok();
+        let time = match informal(text, now) {
+            Some(time) => time,
+            None => parse(&if is_duration { format!("{span} ago") } else { text.to_owned() }, now).map_err(|why| {
+                if why == EXPECTED { format!("{why}, and so do 2h, today, 14:25 and '14:25 UTC'") } else { why }
+            })?,
+        };
         if time > now.timestamp() {
             return Err(format!("that is in the future; the time now is {:.0}", now.timestamp()));
         }
         Ok(Since::Time(time.as_millisecond()))
     }
+}
+
+/// The forms that are too vague for a restore: `14:25`, `yesterday 09:00 UTC`, or a date and time without a zone. A time of day
+/// means its latest occurrence, and a local time that occurred twice means the earlier.
+fn informal(text: &str, now: &Zoned) -> Option<Timestamp> {
+    let earliest = |time: DateTime, zone: &TimeZone| zone.to_ambiguous_timestamp(time).earlier().ok();
+    if let Some(time) = civil(text) {
+        return earliest(time, now.time_zone());
+    }
+    let words = Vec::from_iter(text.split_whitespace());
+    let days_ago =
+        ["today", "yesterday"].iter().position(|day| words.first().is_some_and(|word| word.eq_ignore_ascii_case(day)));
+    let mut words = words[usize::from(days_ago.is_some())..].iter().copied().peekable();
+    let (mut time, mut zone) = (None, None);
+    if let Some(word) = words.next_if(|word| word.starts_with(|c: char| c.is_ascii_digit())) {
+        let (digits, suffix) = word.split_at(word.find(['Z', '+', '-']).unwrap_or(word.len()));
+        let padding = if digits.find(':')? == 1 { "0" } else { "" };
+        time = Some(format!("{padding}{digits}").parse::<Time>().ok()?);
+        zone = Some(suffix).filter(|suffix| !suffix.is_empty());
+    }
+    let zone = match (zone.or_else(|| words.next()), words.next()) {
+        (_, Some(_)) => return None,
+        (Some(zone), _) if zone != now.time_zone().to_offset_info(now.timestamp()).abbreviation() => {
+            offset(zone).map(TimeZone::fixed).or_else(|| TimeZone::get(zone).ok().filter(|_| zone.contains('/')))?
+        }
+        _ => now.time_zone().clone(),
+    };
+    let now = now.with_time_zone(zone);
+    let days_ago = days_ago.or(time.map(|time| usize::from(time > now.time())))?;
+    let day = if days_ago == 0 { now.date() } else { now.date().yesterday().ok()? };
+    earliest(day.to_datetime(time.unwrap_or_default()), now.time_zone())
 }
 
 /// Reads a zxid or a session ID that starts with `0x`.
@@ -82,7 +133,9 @@ pub fn parse(text: &str, now: &Zoned) -> Result<Timestamp, String> {
     if let [span @ .., "ago"] = &words[..] {
         return now.timestamp().checked_sub(parse_duration(&span.join(" "))?).map_err(|error| error.to_string());
     }
-    let text = words.join(" ");
+    // Safari writes "at" between date and time.
+    let text = words.join(" ").replace(" at ", ", ");
+    let words = Vec::from_iter(text.split(' '));
     if let Ok(time) = text.parse().or_else(|_| Timestamp::strptime("@%s", &text)) {
         return Ok(time);
     }
@@ -125,8 +178,11 @@ fn offset(zone: &str) -> Option<Offset> {
     }
     // Java prints GMT+02:00 for a zone without an abbreviation.
     let numeric = zone.strip_prefix("GMT").or(zone.strip_prefix("UTC")).unwrap_or(&zone);
-    let midnight: Timestamp = format!("1970-01-01T00:00:00{numeric}").parse().ok()?;
-    Offset::from_seconds(-midnight.as_second() as i32).ok().filter(|_| numeric.starts_with(['+', '-']))
+    let (sign, digits) = numeric.split_at_checked(1).filter(|(sign, _)| ["+", "-"].contains(sign))?;
+    // Browsers print GMT+1 and GMT+5:30.
+    let padding = if digits.find(':').unwrap_or(digits.len()) == 1 { "0" } else { "" };
+    let midnight: Timestamp = format!("1970-01-01T00:00:00{sign}{padding}{digits}").parse().ok()?;
+    Offset::from_seconds(-midnight.as_second() as i32).ok()
 }
 
 #[cfg(test)]
@@ -160,6 +216,10 @@ mod tests {
             "Sun 01 Mar 2026 09:30:07 PM UTC",
             "Sun, 01 Mar 2026 21:30:07 +0000",
             "2026-03-01 22:30:07 Europe/Berlin",
+            "Mar 1, 2026, 22:30:07 GMT+1",
+            "Mar 2, 2026, 3:00:07\u{202f}AM GMT+5:30",
+            "Mar 1, 2026 at 1:30:07 PM GMT-8",
+            "1 Mar 2026, 21:30:07 GMT",
             "@1772400607",
             "5m ago",
             "4 minutes 60 seconds ago",
@@ -207,8 +267,34 @@ mod tests {
         assert_eq!(Since::parse(" 0x1f "), Ok(Since::Zxid(Zxid(31))));
         assert_eq!(Since::parse("1970-01-01T00:00:01Z"), Ok(Since::Time(1000)));
         assert!(matches!(Since::parse("2h"), Ok(Since::Time(_))));
-        for text in ["", "5", "03:00", "0x", "9000-01-01T00:00:00Z"] {
+        for text in ["", "5", "25:00", "0x", "9000-01-01T00:00:00Z", "UTC", "03:00 IST", "today 03:00 UTC now", "--1h"]
+        {
             assert!(Since::parse(text).is_err(), "{text}");
+        }
+    }
+
+    #[test]
+    fn since_takes_local_times_and_days() {
+        let now: Timestamp = "2026-03-01T21:35:07Z".parse().unwrap();
+        let now = now.to_zoned(TimeZone::posix("CST6CDT,M3.2.0,M11.1.0").unwrap());
+        for (text, expected) in [
+            ("14:25", "2026-03-01T20:25:00Z"),
+            ("9:05:30 CST", "2026-03-01T15:05:30Z"),
+            ("16:00", "2026-02-28T22:00:00Z"),
+            ("14:25 UTC", "2026-03-01T14:25:00Z"),
+            ("14:25Z", "2026-03-01T14:25:00Z"),
+            ("14:25 GMT+1", "2026-03-01T13:25:00Z"),
+            ("05:00+09:00", "2026-03-01T20:00:00Z"),
+            ("today", "2026-03-01T06:00:00Z"),
+            ("Yesterday", "2026-02-28T06:00:00Z"),
+            ("yesterday 14:25 UTC", "2026-02-28T14:25:00Z"),
+            ("-1h", "2026-03-01T20:35:07Z"),
+            ("2026-03-01 14:25", "2026-03-01T20:25:00Z"),
+            ("2026-02-27", "2026-02-27T06:00:00Z"),
+            ("2026-03-01 14:25 GMT+1", "2026-03-01T13:25:00Z"),
+        ] {
+            let expected = expected.parse::<Timestamp>().unwrap().as_millisecond();
+            assert_eq!(Since::parse_at(text, &now), Ok(Since::Time(expected)), "{text}");
         }
     }
 }

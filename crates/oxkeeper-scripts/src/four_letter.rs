@@ -86,7 +86,9 @@ mod tests {
         let port = silent.local_addr().unwrap().port();
         let error = ask("127.0.0.1", port, &None, "ruok", Duration::from_millis(50)).unwrap_err();
         assert_eq!(error.to_string(), format!("127.0.0.1:{port}: no response within 50ms"));
-        drop(silent);
+        // Nothing can listen on this port, whereas a dropped listener may live on in a forked child.
+        let held = std::net::TcpStream::connect(silent.local_addr().unwrap()).unwrap();
+        let port = held.local_addr().unwrap().port();
         let error = ask("127.0.0.1", port, &None, "ruok", PATIENCE).unwrap_err();
         assert!(error.to_string().starts_with(&format!("127.0.0.1:{port}: Connection refused")), "{error}");
     }

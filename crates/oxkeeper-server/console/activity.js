@@ -4,8 +4,9 @@ import { Failure, get, poll, query } from "./api.js";
 import { field, h, submitting } from "./dom.js";
 import { UNKNOWN, count, duration, plural, printable, rate, size } from "./format.js";
 import { CLIENT_COLUMNS, notesOf, sessionsLink, textField } from "./incident.js";
+import { activityTabs } from "./rankings.js";
 import { navigate } from "./router.js";
-import { button, card, empty, failed, heading, muted, nodeLink, table, tabs } from "./widgets.js";
+import { button, card, empty, failed, heading, muted, nodeLink, table } from "./widgets.js";
 
 const INTERVAL_MS = 3000;
 const ROWS = 25;
@@ -25,15 +26,22 @@ const requestsOf = ({ reads_per_second: reads, writes_per_second: writes }) =>
 
 /** @param {Sortable} sortable @returns {Column<Load>[]} */
 const loadColumns = (sortable) => [
-  { ...sortable("Requests/s", "requests"), number: true, cell: (row) => measured(row, requestsOf(row), rate) },
-  { title: "Writes/s", number: true, cell: (row) => measured(row, row.writes_per_second, rate) },
+  {
+    ...sortable("Requests/s", "requests"),
+    number: true,
+    rank: "secondary",
+    cell: (row) => measured(row, requestsOf(row), rate),
+  },
+  { title: "Writes/s", number: true, rank: "secondary", cell: (row) => measured(row, row.writes_per_second, rate) },
   {
     ...sortable("Traffic/s", "bytes"),
+    rank: "minor",
     number: true,
     cell: (row) => measured(row, row.bytes_per_second, (bytes) => size(Math.round(bytes))),
   },
   {
     ...sortable("Server time/s", "time"),
+    rank: "minor",
     number: true,
     cell: (row) => measured(row, row.server_ms_per_second, duration),
   },
@@ -42,15 +50,20 @@ const loadColumns = (sortable) => [
 /** @param {Responses["incident/top_clients"]} report @param {string} by @param {Sortable} sortable */
 function clientsCard({ rows, window_seconds }, by, sortable) {
   const group = by === "address" ? "address" : "identity";
+  const { session, address, identity } = CLIENT_COLUMNS;
+  /** @type {Column<Client>[]} */
   const names =
     by === "session"
-      ? Object.values(CLIENT_COLUMNS)
+      ? [session, { ...address, rank: "secondary" }, { ...identity, rank: "secondary" }]
       : [{ ...CLIENT_COLUMNS[group], cell: (/** @type {Client} */ row) => sessionsLink(row[group]) }];
   const list = table("Top clients", rows, [
     ...names,
-    { title: "Servers", cell: ({ servers }) => servers?.join(", ") || UNKNOWN },
+    { title: "Servers", rank: "minor", cell: ({ servers }) => servers?.join(", ") || UNKNOWN },
     ...loadColumns(sortable),
-    { title: "Busiest path", cell: ({ top_path }) => (top_path ? nodeLink(top_path) : UNKNOWN) },
+    {
+      title: "Busiest path",
+      cell: ({ top_path, node }) => (top_path ? nodeLink(top_path, node ?? top_path) : UNKNOWN),
+    },
   ]);
   return card(
     "Top clients",
@@ -62,11 +75,11 @@ function clientsCard({ rows, window_seconds }, by, sortable) {
 /** @param {Responses["incident/top_paths"]} report @param {Sortable} sortable */
 function pathsCard({ rows, window_seconds, growth_seconds }, sortable) {
   const list = table("Top paths", rows, [
-    { title: "Subtree", cell: ({ path }) => nodeLink(path) },
+    { title: "Subtree", cell: ({ path, node }) => nodeLink(path, node) },
     ...loadColumns(sortable),
-    { title: "Busiest host", cell: ({ top_client }) => sessionsLink(top_client) },
-    { title: "Nodes", number: true, cell: ({ nodes }) => count(nodes) },
-    { title: "Data", number: true, cell: ({ data_bytes }) => size(data_bytes) },
+    { title: "Busiest host", rank: "secondary", cell: ({ top_client }) => sessionsLink(top_client) },
+    { title: "Nodes", number: true, rank: "minor", cell: ({ nodes }) => count(nodes) },
+    { title: "Data", number: true, rank: "minor", cell: ({ data_bytes }) => size(data_bytes) },
     {
       ...sortable("Growth", "growth"),
       number: true,
@@ -97,12 +110,7 @@ export function activityPage({ rest, params, render, signal }) {
   const sortable = (title, key) => ({ title: button(title, () => change({ sort: key })), sorted: sort === key });
   const head = () => [
     heading("Activity", isPaths ? `Subtrees of ${printable(path)} on all servers` : "Clients of all servers"),
-    tabs("Ranking", [
-      ["Sessions", "/ui/activity", !isPaths && by === "session"],
-      ["Addresses", "/ui/activity?by=address", !isPaths && by === "address"],
-      ["Identities", "/ui/activity?by=identity", !isPaths && by === "identity"],
-      ["Paths and growth", "/ui/activity/paths", isPaths],
-    ]),
+    activityTabs(isPaths ? "paths" : by),
     isPaths &&
       h(
         "form.filters",

@@ -3,7 +3,7 @@
 import { Failure, get } from "./api.js";
 import { decode, hexDump } from "./data.js";
 import { field, h, submitting } from "./dom.js";
-import { count, date, plural, printable, size } from "./format.js";
+import { count, date, plural, printable, size, zone } from "./format.js";
 import { CLIENT_COLUMNS, notesOf, sinceField, textField } from "./incident.js";
 import { changesUrl, navigate } from "./router.js";
 import { badge, button, card, code, empty, facts, failed, gauge, heading, muted, nodeLink, toast } from "./widgets.js";
@@ -116,7 +116,13 @@ export async function changesPage({ params, render, signal }) {
     prompt("Cancelled", "Choose Show to start again.");
   };
   show(progressCard(undefined, cancel));
-  let report = await get("incident/changes", { path, recursive: recursive ? "true" : "", since, limit: ROWS });
+  let report = await get("incident/changes", {
+    path,
+    recursive: recursive ? "true" : "",
+    since,
+    zone: zone(),
+    limit: ROWS,
+  });
   while (!(report instanceof Failure) && report.scan != null) {
     const { scan, progress } = report;
     if (isCancelled || signal.aborted) return void get("incident/changes", { scan, cancel: "true" });

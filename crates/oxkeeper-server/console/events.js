@@ -2,7 +2,7 @@
 
 import { Failure, get, poll, query } from "./api.js";
 import { field, h, submitting } from "./dom.js";
-import { UNKNOWN, date, duration, plural, printable, sentence } from "./format.js";
+import { UNKNOWN, date, duration, plural, printable, sentence, zone } from "./format.js";
 import { notesOf, serverName, sinceField } from "./incident.js";
 import { navigate } from "./router.js";
 import { badge, card, empty, failed, heading, muted, sessionLink, table } from "./widgets.js";
@@ -32,7 +32,9 @@ function eventsCard({ rows }) {
   return card(
     "Newest first",
     muted(plural(rows.length, "event")),
-    rows.length ? list : empty("clock", "No events", "No server recorded an event in this period."),
+    rows.length
+      ? h("div.events", {}, list)
+      : empty("clock", "No events", "No server recorded an event in this period."),
   );
 }
 
@@ -41,7 +43,7 @@ export function eventsPage({ params, render, signal }) {
   const since = params.get("since") ?? "";
   const onsubmit = submitting(() => navigate(`/ui/events${query({ since: field("since").value })}`));
   poll(signal, INTERVAL_MS, async () => {
-    const report = await get("incident/events", { since, limit: ROWS });
+    const report = await get("incident/events", { since, zone: zone(), limit: ROWS });
     render(
       heading("Events", "Elections, membership changes, stalls, repairs and mass expiries on all servers"),
       h("form.filters", { "data-key": since, onsubmit }, sinceField(since), h("button", {}, "Show")),

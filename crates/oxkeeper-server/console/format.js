@@ -4,7 +4,17 @@ export const UNKNOWN = "–";
 const WHOLE = new Intl.NumberFormat("en");
 const SHORT = new Intl.NumberFormat("en", { maximumSignificantDigits: 3 });
 const COMPACT = new Intl.NumberFormat("en", { notation: "compact", maximumFractionDigits: 1 });
-const DATE = new Intl.DateTimeFormat(undefined, { dateStyle: "medium", timeStyle: "long" });
+/** One form in every locale, so that the "Since" fields can read it back. */
+const DATE = new Intl.DateTimeFormat("en", {
+  year: "numeric",
+  month: "short",
+  day: "numeric",
+  hour: "2-digit",
+  minute: "2-digit",
+  second: "2-digit",
+  hourCycle: "h23",
+  timeZoneName: "shortOffset",
+});
 
 /** @param {number | null} [value] */
 export const count = (value) => (value == null ? UNKNOWN : WHOLE.format(value));
@@ -33,6 +43,9 @@ export function duration(ms) {
 
 /** The server's own nodes have the time 0. @param {number | null} ms */
 export const date = (ms) => (ms ? DATE.format(ms) : UNKNOWN);
+
+/** The browser's UTC offset, such as GMT+1. */
+export const zone = () => DATE.formatToParts().find(({ type }) => type === "timeZoneName")?.value ?? "";
 
 /** The server writes its messages in lower case and without a full stop. @param {string} text */
 export const sentence = (text) => text.charAt(0).toUpperCase() + text.slice(1).replace(/\.?$/, ".");

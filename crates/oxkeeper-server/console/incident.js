@@ -34,4 +34,4 @@ export const textField = (label, id, value, placeholder = "") =>
   h("label", {}, label, h("input", { id, value, placeholder, autocomplete: "off", spellcheck: "false" }));
 
 /** @param {string} value */
-export const sinceField = (value) => textField("Since", "since", value, "For example, 2h ago");
+export const sinceField = (value) => textField("Since", "since", value, "For example, 2h, 14:25 or today");

@@ -8,8 +8,9 @@ import { ensemblePage } from "./ensemble.js";
 import { eventsPage } from "./events.js";
 import { health, monitor, startMonitor } from "./health.js";
 import { account, loadAccount, logIn, logOut } from "./login.js";
+import { topPage } from "./rankings.js";
 import { currentRoute, followLink, navigate, nodeUrl } from "./router.js";
-import { searchPage, topPage } from "./search.js";
+import { searchPage } from "./search.js";
 import { sessionsPage } from "./sessions.js";
 import { treePage } from "./tree.js";
 import { badge, button, failed, heading, icon, loading, notice } from "./widgets.js";
@@ -20,7 +21,7 @@ const PLACEHOLDER_DELAY_MS = 250;
 const PAGES = /** @type {const} */ ([
   { name: "", title: "Ensemble", symbol: "servers", show: ensemblePage },
   { name: "tree", title: "Tree", symbol: "tree", show: treePage },
-  { name: "top", title: "Top nodes", symbol: "ranking", show: topPage },
+  { name: "top", title: "Activity", symbol: null, show: topPage },
   { name: "activity", title: "Activity", symbol: "pulse", show: activityPage },
   { name: "sessions", title: "Sessions", symbol: "plug", show: sessionsPage },
   { name: "changes", title: "Changes", symbol: "history", show: changesPage },
@@ -76,7 +77,7 @@ function toggleTheme() {
 }
 
 function drawFrame() {
-  const { page } = currentRoute();
+  const page = currentRoute().page.replace(/^top$/, "activity");
   const { tone, title } = health();
   const ensemble = monitor.samples.at(-1);
   const links = PAGES.map(

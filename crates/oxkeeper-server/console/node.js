@@ -3,7 +3,7 @@
 import { Failure } from "./api.js";
 import { asText, decode, hexDump, isJson, jsonTokens } from "./data.js";
 import { h } from "./dom.js";
-import { count, date, duration, plural, printable, size } from "./format.js";
+import { UNKNOWN, count, date, duration, plural, printable, size } from "./format.js";
 import { monitor } from "./health.js";
 import { CLIENT_COLUMNS, notesOf } from "./incident.js";
 import { nameOf, nodeUrl } from "./router.js";
@@ -80,6 +80,7 @@ export function ownersCard(report) {
     { title: "State", cell: ({ state }) => badge(state === "holder" ? "good" : "plain", state) },
     { title: "Node", cell: ({ path }) => h("a.path", { href: nodeUrl(path) }, printable(nameOf(path))) },
     ...Object.values(CLIENT_COLUMNS),
+    { title: "Data", cell: ({ data }) => (data ? h("span.path", {}, printable(data)) : UNKNOWN) },
     { title: "Age", number: true, cell: ({ created_ms }) => h("span", { title: date(created_ms) }, age(created_ms)) },
   ]);
   const hidden = report.rows.length - OWNERS_MAX;

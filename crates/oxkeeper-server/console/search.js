@@ -1,25 +1,18 @@
-// The pages that scan the whole tree: search results and rankings. Both fill while the server works through it.
+// The Search page, which fills while the server scans the tree.
 
 import { Failure, get, query } from "./api.js";
 import { h } from "./dom.js";
-import { count, date, plural, printable, size } from "./format.js";
+import { plural, printable, size } from "./format.js";
 import { navigate, nodeUrl } from "./router.js";
-import { button, card, empty, failed, heading, loading, muted, nodeIcon, nodeLink, table, tabs } from "./widgets.js";
+import { button, card, empty, failed, heading, loading, muted, nodeIcon, tabs } from "./widgets.js";
 
 const HITS_PER_STEP = 100;
-const RANKS = 25;
-const RANKINGS = [
-  { by: "bytes", title: "Largest", column: "Data", format: size },
-  { by: "children", title: "Most children", column: "Children", format: count },
-  { by: "watchers", title: "Most watched", column: "Watchers on this server", format: count },
-  { by: "mtime", title: "Recently modified", column: "Modified", format: date },
-];
 
 /** @param {Scan<unknown>} scan */
-const progress = ({ next, slots }) =>
+export const progress = ({ next, slots }) =>
   next && h("progress", { value: next.slot / slots, "aria-label": "Progress of the scan" });
 
-const retry = () => button("Try again", () => navigate());
+export const retry = () => button("Try again", () => navigate());
 
 /** Like the server, ignores the case of ASCII letters only. @param {string} text @param {string} wanted */
 function highlight(text, wanted) {
@@ -108,42 +101,4 @@ export function searchPage({ params, render, signal }) {
         empty("search", "Search the tree", "Press / and type part of a name, a path or a node's data."),
       ),
     );
-}
-
-/** @param {View} view */
-export async function topPage({ rest, render, signal }) {
-  const { by, title, column, format } = RANKINGS.find(({ by }) => by === rest) ?? RANKINGS[0];
-  const show = (/** @type {Child} */ content) =>
-    render(
-      heading(
-        "Top nodes",
-        "Among the nodes that you may read",
-        button("Refresh", () => navigate()),
-      ),
-      tabs(
-        "Ranking",
-        RANKINGS.map((ranking) => [ranking.title, `/ui/top/${ranking.by}`, ranking.by === by]),
-      ),
-      content,
-    );
-  /** @type {Responses["top"]} */
-  let scan = { rows: [], slots: 0, next: null };
-  do {
-    const result = await get("top", { by, ...scan.next });
-    if (result instanceof Failure) return show(failed(result, retry()));
-    const rows = [...scan.rows, ...result.rows].sort((a, b) => b.score - a.score).slice(0, RANKS);
-    scan = { ...result, rows };
-    const bar = (/** @type {number} */ score) =>
-      by !== "mtime" && h("progress", { value: score / rows[0].score, "aria-hidden": true });
-    const list = table(title, rows, [
-      { title: "Node", cell: ({ path }) => nodeLink(path) },
-      { title: column, number: true, cell: ({ score }) => [format(score), bar(score)] },
-    ]);
-    const nothing = empty(
-      "ranking",
-      "Nothing to rank",
-      by === "watchers" ? "No client of this server watches a node." : "Nodes appear here once clients write them.",
-    );
-    show(card(title, progress(scan), rows.length ? list : scan.next ? loading() : nothing));
-  } while (scan.next && !signal.aborted);
 }

@@ -40,8 +40,12 @@ function listPage({ params, render, signal }) {
     Object.assign(request, { offset: 0 }, changes);
     refresh();
   };
-  /** @param {string} title @param {"ephemerals" | "watches" | "received" | "sent"} sort */
-  const sortable = (title, sort) => ({
+  /**
+   * @param {string} title @param {"ephemerals" | "watches" | "received" | "sent"} sort
+   * @param {Column<Session>["rank"]} [rank]
+   */
+  const sortable = (title, sort, rank) => ({
+    rank,
     title: button(title, () => change({ sort: request.sort === sort ? "" : sort })),
     number: true,
     sorted: request.sort === sort,
@@ -63,13 +67,15 @@ function listPage({ params, render, signal }) {
       oninput,
     });
     const list = table("Sessions", rows, [
-      ...Object.values(CLIENT_COLUMNS),
-      { title: "Connected to", cell: ({ server }) => serverName(server) },
-      { title: "Timeout", number: true, cell: timeoutOf },
+      CLIENT_COLUMNS.session,
+      CLIENT_COLUMNS.address,
+      { ...CLIENT_COLUMNS.identity, rank: "secondary" },
+      { title: "Connected to", rank: "minor", cell: ({ server }) => serverName(server) },
+      { title: "Timeout", number: true, rank: "minor", cell: timeoutOf },
       sortable("Ephemerals", "ephemerals"),
-      sortable("Watches", "watches"),
-      sortable("Packets in", "received"),
-      sortable("Packets out", "sent"),
+      sortable("Watches", "watches", "secondary"),
+      sortable("Packets in", "received", "minor"),
+      sortable("Packets out", "sent", "minor"),
     ]);
     const nothing = empty(
       "plug",

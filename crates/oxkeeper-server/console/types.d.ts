@@ -19,6 +19,8 @@ interface Column<Row> {
   cell: (row: Row) => Child;
   number?: boolean;
   sorted?: boolean;
+  /** Narrow windows drop the minor columns, and phones the secondary ones too. A sorted column stays. */
+  rank?: "minor" | "secondary" | false;
 }
 
 interface Account {
@@ -174,6 +176,7 @@ interface SessionDetail extends Session {
 interface Owner extends Client {
   state: "holder" | "waiting" | "owner";
   path: string;
+  data: string | null;
   created_ms: number;
   server: number | null;
 }
@@ -214,10 +217,15 @@ interface Responses {
   top: Scan<{ path: string; score: number }>;
   subtree: { nodes: number; ephemerals: number };
   export: { file: string; nodes: number; ephemerals: number; masked: number };
-  "incident/top_clients": Findings<Client & Load & { servers: number[] | null; top_path: string | null }> & {
+  "incident/top_clients": Findings<
+    Client & Load & { servers: number[] | null; top_path: string | null; node: string | null }
+  > & {
     window_seconds: number;
   };
-  "incident/top_paths": Findings<PathLoad> & { window_seconds: number; growth_seconds: number | null };
+  "incident/top_paths": Findings<PathLoad & { node: string }> & {
+    window_seconds: number;
+    growth_seconds: number | null;
+  };
   "incident/sessions": Findings<Session> & { total: number; offset: number };
   "incident/session": Findings<SessionDetail>;
   "incident/owner": Findings<Owner>;

@@ -46,8 +46,8 @@ export const muted = (...content) => h("span.muted", {}, content);
 /** @param {Child} text */
 export const code = (text) => h("code", {}, text);
 
-/** @param {string} path */
-export const nodeLink = (path) => h("a.path", { href: nodeUrl(path) }, printable(path));
+/** @param {string} path @param {string} [target] The node to open, if the path names none. */
+export const nodeLink = (path, target = path) => h("a.path", { href: nodeUrl(target) }, printable(path));
 
 /** @param {string} id */
 export const sessionLink = (id) => h("a", { href: `/ui/sessions/${id}` }, code(id));
@@ -124,14 +124,16 @@ export const pager = (text, previous, next) =>
  * @param {Column<Row>[]} columns
  */
 export function table(label, rows, columns) {
-  const head = columns.map(({ title, number, sorted }) =>
-    h("th", { scope: "col", class: number && "number", "aria-sort": sorted && "descending" }, title),
+  const classes = (/** @type {Column<Row>} */ { number, sorted, rank }) =>
+    [number && "number", !sorted && rank].filter(Boolean).join(" ");
+  const head = columns.map((column) =>
+    h("th", { scope: "col", class: classes(column), "aria-sort": column.sorted && "descending" }, column.title),
   );
   const body = rows.map((row) =>
     h(
       "tr",
       {},
-      columns.map(({ cell, number }) => h("td", { class: number && "number" }, cell(row))),
+      columns.map((column) => h("td", { class: classes(column) }, column.cell(row))),
     ),
   );
   const element = h("table", {}, h("thead", {}, h("tr", {}, head)), h("tbody", {}, body));

@@ -36,6 +36,11 @@ fn purge(words: &[String], console: &mut Console<'_>) -> Outcome {
             let path = if dir.is_empty() { std::env::current_dir() } else { std::path::absolute(dir) };
             let path = path.unwrap_or_else(|_| dir.into());
             return usage(&format!("Path '{}' does not exist. ", path.display()), console);
+        } else if !Path::new(dir).is_dir() {
+            return Err(Stopped::new(
+                1,
+                format!("{dir} is not a directory; pass the dataDir and dataLogDir of zoo.cfg"),
+            ));
         }
     }
     let keep = match count.parse::<i32>() {
@@ -57,7 +62,9 @@ fn usage(why: &str, console: &mut Console<'_>) -> Outcome {
 }
 
 fn remove_surplus(dirs: &Dirs, keep: usize, console: &mut Console<'_>) -> Outcome {
-    if !dirs.snapshots.is_dir() || !dirs.logs.is_dir() {
+    // ZooKeeper succeeds here too, and cron jobs may run before a server's first start.
+    if let Some(missing) = [&dirs.snapshots, &dirs.logs].into_iter().find(|dir| !dir.is_dir()) {
+        writeln!(console.err, "warning: nothing was removed, because there is no directory {}", missing.display())?;
         return Ok(());
     }
     refuse_mixed_dirs(&RealDisk, dirs).map_err(Stopped::uncaught)?;
@@ -89,6 +96,14 @@ mod tests {
     fn run(words: &[&str]) -> (u8, String, String) {
         let words: Vec<String> = words.iter().map(|word| word.to_string()).collect();
         run_captured("", |console| purge(&words, console))
+    }
+
+    #[test]
+    fn a_path_that_is_no_data_directory_is_named() {
+        let (code, _, error) = run(&["Cargo.toml", "-n", "3"]);
+        assert!(code == 1 && error.contains("Cargo.toml is not a directory"), "{error}");
+        let (code, _, error) = run(&["src", "-n", "3"]);
+        assert!(code == 0 && error.contains("there is no directory src/version-2"), "{error}");
     }
 
     #[test]

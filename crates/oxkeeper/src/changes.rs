@@ -28,7 +28,7 @@ pub struct ChangesArguments {
     #[arg(short = 'R')]
     recursive: bool,
     /// A duration such as 2h, a time or a zxid
-    #[arg(long, value_name = "TIME", value_parser = Since::parse)]
+    #[arg(long, value_name = "TIME", value_parser = Since::parse, allow_hyphen_values = true)]
     since: Option<Since>,
     /// Show only this many of the newest changes
     #[arg(long, value_name = "COUNT", default_value_t = LIMIT_DEFAULT as u64)]

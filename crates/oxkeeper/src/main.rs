@@ -3,6 +3,7 @@
 mod changes;
 mod check;
 mod cleanup;
+mod events;
 mod four_letter_word;
 mod full_disk;
 mod generate;
@@ -55,6 +56,8 @@ enum Command {
     Restore(oxkeeper_backup::RestoreArguments),
     /// Show the history of a node from a data directory or a backup
     Changes(changes::ChangesArguments),
+    /// Show one server's elections, stalls and repairs from its files
+    Events(events::EventsArguments),
     /// Keep or discard a server's history, whether it is running or stopped
     Resolve(resolve::ResolveArguments),
     /// Move a stopped member's data aside, so that it copies the ensemble's
@@ -138,6 +141,7 @@ fn main() -> ExitCode {
         Command::Resolve(arguments) => resolve::run(&arguments),
         Command::Restore(arguments) => arguments.run(),
         Command::Changes(arguments) => arguments.run(),
+        Command::Events(arguments) => arguments.run(),
         Command::Completions { shell } => generate::completions(shell),
         Command::Man { dir } => generate::man_pages(&dir),
         Command::Version => {

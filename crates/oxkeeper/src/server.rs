@@ -19,7 +19,7 @@ use oxkeeper_server::{Failure, FailureKind, Server};
 use oxkeeper_tools::place::Place;
 use oxkeeper_types::Zxid;
 use sd_notify::NotifyState;
-use signal_hook::consts::{SIGINT, SIGTERM};
+use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM};
 use std::path::Path;
 use std::process::ExitCode;
 use std::sync::Arc;
@@ -32,7 +32,7 @@ const EXIT_CONFIG: u8 = 2;
 #[command(
     override_usage = "oxkeeper server [OPTIONS] [ZOO_CFG]\n       \
                       oxkeeper server [OPTIONS] <PORT> <DATA_DIR> [TICK_TIME [MAX_CNXNS]]",
-    after_help = "SIGTERM or Ctrl-C shuts down cleanly; a second signal exits immediately.\n\n\
+    after_help = "SIGTERM, SIGHUP or Ctrl-C shuts down cleanly; a second SIGTERM or Ctrl-C exits at once.\n\n\
                   Example:\n  oxkeeper server -Dzookeeper.snapCount=1000 /etc/oxkeeper/zoo.cfg"
 )]
 pub struct ServerArguments {
@@ -101,7 +101,13 @@ fn serve(config: &ServerConfig, http: HttpOptions, accepted: Option<Zxid>) -> Ex
         signal_hook::flag::register_conditional_shutdown(*signal, 130, stopping.clone())?;
         signal_hook::flag::register(*signal, stopping.clone()).map(drop)
     });
-    let signals = armed.and_then(|()| signal_hook::iterator::Signals::new([SIGTERM, SIGINT]));
+    // A closing terminal may send SIGHUP twice, so that one never forces the exit.
+    let hangup = (!oxkeeper_cli::ignores_hangup()).then_some(SIGHUP);
+    let signals = armed
+        .and_then(|()| {
+            hangup.iter().try_for_each(|signal| signal_hook::flag::register(*signal, stopping.clone()).map(drop))
+        })
+        .and_then(|()| signal_hook::iterator::Signals::new([SIGTERM, SIGINT].into_iter().chain(hangup)));
     let mut signals = match signals {
         Ok(signals) => signals,
         Err(error) => return failed(&format!("cannot handle signals: {error}"), 1),
@@ -145,8 +151,12 @@ fn serve(config: &ServerConfig, http: HttpOptions, accepted: Option<Zxid>) -> Ex
     crate::huge_pages::start();
     // Even without a quorum: an operator who starts the members one by one must not be blocked.
     notify_systemd(NotifyState::Ready);
-    if let Some(signal) = signals.forever().next() {
-        tracing::info!("signal {signal}: stopping; a second signal exits immediately");
+    match signals.forever().next() {
+        Some(SIGHUP) => {
+            tracing::warn!("SIGHUP: stopping, as ZooKeeper does; this signal does not reload the configuration")
+        }
+        Some(signal) => tracing::info!("signal {signal}: stopping; a second signal exits immediately"),
+        None => {}
     }
     debug_assert!(stopping.load(Ordering::Relaxed), "the flag is set with the signal");
     notify_systemd(NotifyState::Stopping);

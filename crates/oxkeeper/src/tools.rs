@@ -64,6 +64,7 @@ pub fn descriptions() -> [Command; 9] {
             .arg(arg!(--output <FORMAT> "Output format").value_parser(["simple", "json", "table"]))
             .arg(arg!(--quiet "Print results only"))
             .arg(arg!(--login <LOGIN> "Log in with SASL: USER[:PASSWORD], kerberos or a JAAS file"))
+            .arg(arg!(--"auth-file" <FILE> "File with digest credentials, USER:PASSWORD"))
             .arg(arg!(--"tls-ca" <FILE> "Use TLS and trust the CAs in this PEM file"))
             .arg(arg!(--"tls-cert" <FILE> "Client certificate (PEM)"))
             .arg(arg!(--"tls-key" <FILE> "Private key, if it is not in the certificate file"))

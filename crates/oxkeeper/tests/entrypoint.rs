@@ -228,3 +228,23 @@ fn a_server_without_a_quorum_is_alive_and_not_ready() {
     eventually("it is ready", || ask("--ready").unwrap().status.success());
     trio.stop();
 }
+
+#[test]
+fn a_full_server_is_live_and_a_dedicated_leader_is_ready() {
+    let mut trio = Trio::new("healthcheck-busy", |_, text, _| text + "maxCnxns=2\nleaderServes=no\n");
+    (1..=3).for_each(|id| trio.start_again(id));
+    let probe = |id: usize, what: &str| {
+        let config = trio.config(id);
+        let output =
+            called_as("oxkeeper", &[], &["healthcheck", what, "--config", config.to_str().unwrap()]).output().unwrap();
+        output.status.success().then(|| String::from_utf8(output.stdout).unwrap())
+    };
+    eventually("one leads", || {
+        (1..=3).any(|id| probe(id, "--ready").is_some_and(|text| text.contains("leaderServes=no")))
+    });
+    let mut idle = Vec::new();
+    eventually("it is full", || {
+        idle.push(std::net::TcpStream::connect(("127.0.0.1", trio.port(1))).unwrap());
+        probe(1, "--live").expect("it is live").contains("maxCnxns")
+    });
+}

@@ -28,22 +28,22 @@ impl Page {
     }
 }
 
-fn shell(trio: &Trio, id: usize, line: &str) -> Ran {
+pub fn shell(trio: &Trio, id: usize, line: &str) -> Ran {
     run(trio.port(id), trio.dir(), &Vec::from_iter(line.split(' ')), b"")
 }
 
-fn json(trio: &Trio, id: usize, line: &str) -> Vec<Value> {
+pub fn json(trio: &Trio, id: usize, line: &str) -> Vec<Value> {
     let text = shell(trio, id, &format!("--output json {line}")).ok();
     text.lines().map(|line| serde_json::from_str(line).unwrap()).collect()
 }
 
 /// Asserts that one line has all of `words`.
 #[track_caller]
-fn assert_line(text: &str, words: &[&str]) {
+pub fn assert_line(text: &str, words: &[&str]) {
     assert!(text.lines().any(|line| words.iter().all(|word| line.contains(word))), "no line has {words:?}:\n{text}");
 }
 
-fn create(client: &Client, path: &str, data: &str) {
+pub fn create(client: &Client, path: &str, data: &str) {
     client.create(path, data.as_bytes(), CreateMode::Persistent).unwrap();
 }
 
@@ -167,12 +167,12 @@ fn limit_the_growth(trio: &Trio, page: &mut Page) {
     (2..=3).for_each(|id| drop(shell(trio, id, "sync /").ok()));
     let growth = shell(trio, 2, page.next("top paths --sort growth")).ok();
     assert_line(&growth.lines().take(3).collect::<Vec<_>>().join("\n"), &["/queue/jobs", "+21", "+9.8 KiB"]);
-    shell(trio, 2, page.next("setquota")).ok();
+    assert_eq!(shell(trio, 2, page.next("setquota")).err, "");
     assert_line(&shell(trio, 2, page.next("listquota")).ok(), &["count=21"]);
     shell(trio, 2, page.next("delquota")).ok();
 }
 
-fn single(name: &str, lines: &str) -> (Scratch, Single) {
+pub fn single(name: &str, lines: &str) -> (Scratch, Single) {
     let scratch = Scratch::new(name);
     let server = Single::start(&scratch.config(lines));
     (scratch, server)
@@ -197,6 +197,8 @@ fn mistakes_get_a_message_that_names_the_cause() {
         ("recover /a 0x1", "did not exist before 0x1"),
         ("recover /a 0x7000000", "no transaction 0x7000000"),
         ("recover /a 12", "expected one such as 0x"),
+        ("--auth-file none sessions", "--auth-file none: no such file"),
+        ("help sesions", "did you mean 'sessions'?"),
     ] {
         assert_line(&run(server.port, &scratch.0, &Vec::from_iter(line.split(' ')), b"").refused(), &[cause]);
     }
@@ -204,6 +206,50 @@ fn mistakes_get_a_message_that_names_the_cause() {
         &run(server.port, &scratch.0, &["changes", "/never"], b"").err,
         &["no change of /never", "does not exist now"],
     );
+}
+
+#[test]
+fn the_shell_points_the_way_without_noise() {
+    let (scratch, server) = single("incident-hints", "");
+    let script = |lines: &str| run(server.port, &scratch.0, &[], lines.as_bytes());
+    let mistyped = script("evnets");
+    assert_eq!(
+        (mistyped.code, mistyped.err.lines().last()),
+        (127, Some("did you mean 'events'? 'help' lists the commands"))
+    );
+    assert_eq!(script("create /a 1\nget /a").ok(), "1\n");
+    assert_line(&script("setquota -N 5 /a").err, &["enforceQuota is off"]);
+    assert_eq!(script("setquota -n 5 /a").err, "");
+    let help = crate::processes::shell::shell(server.port, &scratch.0)
+        .args(["--login", "./none.conf", "owner", "--help"])
+        .output();
+    assert!(help.unwrap().stdout.starts_with(b"Show who holds"));
+
+    let client = server.client();
+    create(&client, "/a/b", "1");
+    let first = client.set("/a", b"2", -1).unwrap().mzxid;
+    client.set("/a/b", b"2", -1).unwrap();
+    let notes = script(&format!("recover -R /a {first}")).err;
+    assert_line(&notes, &["2 value(s) and 0 ACL(s) of existing nodes differ"]);
+    script(&Vec::from_iter(notes.lines().filter(|line| line.starts_with("  recover"))).join("\n")).ok();
+    assert_eq!(script("get /a\nget /a/b").ok(), "1\n1\n");
+}
+
+#[test]
+fn a_hangup_stops_the_server_cleanly_unless_it_is_ignored() {
+    let scratch = Scratch::new("hangup");
+    let config = scratch.config("");
+    for (disposition, expected) in
+        [("--default-signal=HUP", "SIGHUP: stopping"), ("--ignore-signal=HUP", "signal 15: stopping")]
+    {
+        let mut command = Command::new("env");
+        command.args([disposition, env!("CARGO_BIN_EXE_oxkeeper"), "server"]).arg(&config);
+        let server = Single::of(as_server(command));
+        signal(&server.child, 1);
+        let log = if expected.starts_with("SIGHUP") { server.end().1 } else { server.stop() };
+        assert_line(&log.join("\n"), &[expected]);
+        assert_line(log.last().unwrap(), &["stopped"]);
+    }
 }
 
 #[test]

@@ -129,6 +129,7 @@ fn lone_writes_have_plain_responses() {
     client.ok(create_if_not_exists("/e", b"", 1));
     client.ok(create("/a/b", b"", 0));
     client.ok(op(7, "/a", &[int(1), int(2), sized("world"), sized("anyone"), int(-1)].concat()));
+    assert_eq!(client.ok(create_if_not_exists("/a/b", b"", 0)), sized("/a/b"), "it needs no CREATE on /a");
     let stat = client.stat("/e");
     assert_ne!(stat.ephemeral_owner, 0);
     let mut cases = vec![
@@ -136,7 +137,7 @@ fn lone_writes_have_plain_responses() {
         (create_if_not_exists("/e/b", b"", 0), NoChildrenForEphemerals),
         (create_if_not_exists("/s", b"", 2), BadArguments),
         (create_if_not_exists("relative", b"", 0), BadArguments),
-        (create_if_not_exists("/a/b", b"", 0), NoAuth),
+        (check_not_exists("/a", -1), NodeExists),
         (create_if_not_exists("/a/c", b"", 0), NoAuth),
         (check_not_exists("/none/b", -1), Ok),
         (check_not_exists("/e", -1), NodeExists),
@@ -244,7 +245,7 @@ fn a_sliced_list_shows_one_state_and_precedes_its_watch_event() {
 
 #[test]
 fn malformed_and_oversized_requests_fail_alone_and_in_order() {
-    let (_scratch, server, mut client) = start("");
+    let (_scratch, server, mut client) = start("largeRequestMaxBytes=16777216");
     let missing = |count| multi(MULTI_READ, vec![get(&format!("/{}", "x".repeat(100_000))); count]);
     let cases: [(Op, ErrorCode); 13] = [
         (create("/big", &[0; 1_000_000], 0), Ok),
@@ -267,7 +268,7 @@ fn malformed_and_oversized_requests_fail_alone_and_in_order() {
         assert_eq!((reply.xid, reply.error), (xid, *expected));
     }
     assert_logged(&server, "and the limit is 1048575. Send smaller batches, or raise jute.maxbuffer");
-    assert_logged(&server, "and the limit is 16777216");
+    assert_logged(&server, "and the limit is 16777216. Send smaller batches, or raise largeRequestMaxBytes");
     assert_logged(&server, "a request of type 502 cannot be decoded: record ends at byte 6");
     assert_logged(&server, "unknown list filter 3 at byte 6");
     assert_logged(&server, "its response would exceed the size limit");
@@ -278,6 +279,52 @@ fn malformed_and_oversized_requests_fail_alone_and_in_order() {
     assert_eq!(client.status((5, vec![0; 128 << 20])), BadArguments);
     assert_ne!(client.stat("/a").czxid, Zxid::ZERO);
     assert!(server.status("VmHWM:") - before < 64 << 10, "the request was buffered");
+}
+
+#[test]
+fn a_second_oversized_multi_closes_the_connection() {
+    let (_scratch, _server, mut client) = start("jute.maxbuffer=4096");
+    let entry = || create("/queue-", &[0; 5000], 2);
+    for _ in 0..2 {
+        assert_eq!(client.status(multi(MULTI, [check_stat("/", -1, ANY), entry()])), BadArguments);
+    }
+    assert_eq!(client.status(multi(MULTI, [entry()])), BadArguments);
+    client.ok(get("/"));
+    client.send([multi(MULTI, [entry()])]);
+    assert!(client.is_closed());
+}
+
+#[test]
+fn a_long_replication_queue_is_read_at_once() {
+    let (_scratch, _server, mut client) = start("");
+    let entry = |n| get(&format!("/clickhouse/tables/{:x>36}/shard-01/replicas/{:y>36}/queue/queue-{n:010}", "", ""));
+    let request = multi(MULTI_READ, (0..135_000).map(entry));
+    assert!(request.1.len() > 16 << 20);
+    assert_eq!(client.ok(request), parts(vec![part(4, NoNode.number(), &[]); 135_000]));
+}
+
+#[test]
+fn only_repeated_data_counts_against_the_standard_response_limit() {
+    let (_scratch, _server, mut client) = start("");
+    (0..140).for_each(|n| drop(client.ok(create(&format!("/{n}"), &[0; 1_000_000], 0))));
+    assert!(client.ok(multi(MULTI_READ, (0..140).map(|n| get(&format!("/{n}"))))).len() > 128 << 20);
+    assert_eq!(client.status(multi(MULTI_READ, vec![get("/0"); 140])), BadArguments);
+}
+
+#[test]
+fn large_multi_reads_share_one_budget() {
+    let (_scratch, server, mut client) = start("largeRequestMaxBytes=8000000");
+    let (code, body) = multi(MULTI_READ, vec![get(&format!("/{}", "x".repeat(100_000))); 60]);
+    let mut stalled = [(); 2].map(|()| Wire::keeper(server.port, F220));
+    for wire in &mut stalled {
+        // One of the two is closed meanwhile.
+        let _ =
+            std::io::Write::write_all(&mut wire.socket, &sized([&int(1), &int(code), &body[..]].concat())[..5_000_000]);
+    }
+    assert_logged(&server, "its multiRead exceeds largeRequestMaxBytes");
+    drop(stalled);
+    eventually("both are gone", || ask(server.port, "mntr").contains("zk_num_alive_connections\t2\n"));
+    (0..3).for_each(|_| drop(client.ok((code, body.clone()))));
 }
 
 #[test]

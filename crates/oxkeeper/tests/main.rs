@@ -17,6 +17,8 @@ mod file_check;
 mod file_tools;
 mod full_disks;
 mod help;
+mod incident_access;
+mod incident_outages;
 mod incidents;
 mod keeper;
 mod kept_nodes;

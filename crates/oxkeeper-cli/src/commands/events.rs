@@ -1,20 +1,23 @@
 //! `events`: the ensemble's elections, stalls and repairs.
 
 use crate::arguments::{Arguments, CommandOption, Takes};
-use crate::command::Command;
+use crate::command::{Command, Needs};
 use crate::failure::Outcome;
 use crate::incident::columns::{self, Column, Format};
 use crate::incident::{self, Query};
+use crate::printer::Printer;
 use crate::shell::Shell;
+use serde_json::Value;
 
 pub const COMMAND: Command = Command {
     usage: "[--since time] [--limit count]",
     takes: Takes::Options(&[
-        CommandOption::value("-since", "a duration such as 2h, or a time"),
+        CommandOption::value("-since", "a duration such as 2h, or a time such as 14:25 or today"),
         CommandOption::value("-limit", "show the newest events only (default 100)"),
     ]),
     lists_options: true,
-    about: "List elections and their causes, stalls and repairs\nNeeds all permissions on /.",
+    needs: Needs::Nothing,
+    about: "List elections and their causes, stalls and repairs\nWorks without a quorum. Needs all permissions on /.",
     examples: &[("events --since 12h", "what happened overnight, on all members")],
     ..Command::extension("events", |shell, arguments, _| Box::pin(run(shell, arguments)))
 };
@@ -28,7 +31,11 @@ const COLUMNS: &[Column] = &[
 ];
 
 async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
-    let result = Query::new("events").with_options(&arguments, &["limit"]).with_since(&arguments)?.send(shell).await?;
-    columns::print(&shell.printer, &result, COLUMNS);
-    incident::finish(&shell.printer, &result)
+    let query = Query::new("events").with_options(&arguments, &["limit"]).with_since(&arguments)?;
+    print(&shell.printer, &query.send_without_session(shell).await?)
+}
+
+pub fn print(printer: &Printer, result: &Value) -> Outcome {
+    columns::print(printer, result, COLUMNS);
+    incident::finish(printer, result)
 }

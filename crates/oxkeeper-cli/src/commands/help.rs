@@ -15,15 +15,17 @@ pub const COMMAND: Command = Command {
 };
 
 async fn run(shell: &mut Shell, arguments: Arguments, table: Table) -> Outcome {
-    let text = match arguments.get(0) {
-        None => overview(table),
-        Some(name) => match table.find(name) {
-            Some(command) => explain(command),
-            None => return Err(Failure::new(format!("unknown command '{name}'; 'help' lists the commands"))),
-        },
-    };
-    shell.printer.out(&text);
+    shell.printer.out(&text(table, arguments.get(0))?);
     Ok(())
+}
+
+/// The list of commands, or the help for one.
+pub fn text(table: Table, name: Option<&str>) -> Result<String, Failure> {
+    let Some(name) = name else { return Ok(overview(table)) };
+    table
+        .find(name)
+        .map(explain)
+        .ok_or_else(|| Failure::new(format!("unknown command '{name}'; {}", table.advice(name))))
 }
 
 fn overview(table: Table) -> String {

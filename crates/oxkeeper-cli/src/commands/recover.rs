@@ -8,11 +8,14 @@ use crate::failure::{Failure, Outcome};
 use crate::incident::{self, Query};
 use crate::place;
 use crate::shell::Shell;
-use crate::subtree::change::Mode;
+use crate::subtree::change::{Change, Mode};
 use crate::subtree::json;
 use crate::subtree::location::Place;
+use oxkeeper_incident::changes::recover_command;
 use oxkeeper_incident::time::{parse_hex, time_text};
-use oxkeeper_types::{Stat, path};
+use oxkeeper_types::{Stat, Zxid, path};
+
+const COMMANDS_MAX: usize = 20;
 
 pub const COMMAND: Command = Command {
     usage: "[-R | -a] [-n] [-f] path zxid",
@@ -70,6 +73,10 @@ async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
         }
     });
     let mut tally = planned.await.map_err(|failure| failure.followed_by("nothing was changed"))?;
+    let kept = match current.filter(|_| is_recursive).and(parse_hex(zxid.trim())) {
+        Some(before) => differences(shell, &target, &export, Zxid(before)).await?,
+        None => Vec::new(),
+    };
     if !is_dry {
         if tally.overwritten > 0 {
             confirm_overwrite(shell, &target, current, if restores_acl { "ACL" } else { "value" }).await?;
@@ -83,7 +90,45 @@ async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
         tally.changes,
         if is_dry { ", none of them made" } else { "" }
     ));
+    kept.iter().for_each(|line| printer.err(line));
     incident::finish(printer, &result)
+}
+
+/// A note on the existing nodes that `recover -R` leaves as they are, although they have changed.
+async fn differences(
+    shell: &Shell,
+    target: &Place,
+    export: &json::Export,
+    before: Zxid,
+) -> Result<Vec<String>, Failure> {
+    let mode = Mode { is_dry: true, overwrites: true, is_forced: true, ..Mode::default() };
+    let (mut values, mut acls, mut lines) = (0, 0, Vec::new());
+    let note = |path: &str, change: &Change| {
+        let (count, option) = match change {
+            Change::Data { .. } => (&mut values, ""),
+            Change::Acl => (&mut acls, "-a "),
+            Change::Create { .. } | Change::Sequence { .. } => return,
+        };
+        *count += 1;
+        if lines.len() < COMMANDS_MAX {
+            lines.push(format!("  {}", recover_command(option, path, before)));
+        }
+    };
+    put(target, export, mode, shell.printer.progress("Comparing"), note).await?;
+    if values + acls > lines.len() {
+        lines.push(format!(
+            "  and {} more. To restore all, run `oxkeeper changes -R --export-before {before} DATA_DIR PATH >FILE` on a \
+             server, then `import -R`",
+            values + acls - lines.len()
+        ));
+    }
+    if !lines.is_empty() {
+        let note = format!(
+            "note: {values} value(s) and {acls} ACL(s) of existing nodes differ, and -R keeps them. To restore them:"
+        );
+        lines.insert(0, note);
+    }
+    Ok(lines)
 }
 
 async fn stat_of(target: &Place, path: &str) -> Result<Option<Stat>, Failure> {

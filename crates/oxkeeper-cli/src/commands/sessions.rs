@@ -74,6 +74,7 @@ const OWNER_COLUMNS: &[Column] = &[
     ("identity", "identity", Format::Text),
     ("since", "created_ms", Format::Time),
     ("node", "path", Format::Text),
+    ("data", "data", Format::Text),
 ];
 
 async fn sessions(shell: &mut Shell, arguments: Arguments) -> Outcome {

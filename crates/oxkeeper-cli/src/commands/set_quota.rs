@@ -3,6 +3,7 @@
 use crate::arguments::{Arguments, CommandOption, Takes};
 use crate::command::Command;
 use crate::failure::{Failure, Outcome};
+use crate::incident::{Query, rows};
 use crate::quota::{self, SetLimit};
 use crate::shell::Shell;
 use crate::shell::server_path;
@@ -11,6 +12,7 @@ use oxkeeper_client::{Client, ClientError, CreateMode, ErrorCode, call};
 use oxkeeper_tree::StatsTrack;
 use oxkeeper_types::acl::open_acl;
 use oxkeeper_types::path::{QUOTA, QUOTA_LIMITS_NODE, parent};
+use serde_json::Value;
 
 pub const COMMAND: Command = Command {
     usage: "-n|-b|-N|-B val path",
@@ -67,7 +69,27 @@ async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
     };
     let used = quota::read(&root, &stats_node).await?.unwrap_or_default();
     warn(shell, &limits, &used);
+    if (arguments.has("N") || arguments.has("B")) && !shell.options.is_zkcli {
+        warn_unless_enforced(shell).await;
+    }
     Ok(())
+}
+
+/// Whichever member leads decides, so all need the setting.
+async fn warn_unless_enforced(shell: &Shell) {
+    let status = Query::new("status").send(shell).await.unwrap_or_default();
+    let with = |value: Value| rows(&status).iter().filter(move |row| row["enforce_quota"] == value);
+    let lacking = Vec::from_iter(with(false.into()).map(|row| row["server"].to_string()));
+    let advice = "hard limits apply only with enforceQuota=true on all servers";
+    if !lacking.is_empty() {
+        let servers =
+            if rows(&status).len() > 1 { format!(" on server {}", lacking.join(", ")) } else { String::new() };
+        shell.printer.err(&format!("warning: enforceQuota is off{servers}; {advice}"));
+    } else if (rows(&status).is_empty() || with(Value::Null).count() > 0)
+        && (shell.is_interactive || shell.is_native_command())
+    {
+        shell.printer.err(&format!("note: {advice}, which could not be checked"));
+    }
 }
 
 /// The one limit that is to be set, and its value.

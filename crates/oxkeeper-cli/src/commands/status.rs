@@ -3,15 +3,18 @@
 use crate::arguments::Arguments;
 use crate::command::{Command, Needs};
 use crate::failure::{Failure, Outcome};
+use crate::incident::columns::text;
+use crate::incident::{Query, rows};
 use crate::output::{Fields, Output};
 use crate::server_id;
 use crate::servers::{Answer, Report, ask_all};
 use crate::shell::Shell;
 use crate::terminal::{Colour, Colours, escaped};
+use std::collections::BTreeSet;
 
 pub const STATUS: Command = Command {
     needs: Needs::Nothing,
-    about: "Print the state of each server in the connect string\nExits with status 1 if any of them is not serving.",
+    about: "Print the state of each server in the connect string\nExits with status 1 if any of them is not serving, and warns of other\nmembers that are not. Works without a quorum.",
     examples: &[("status", "print ID, mode, zxid, lag, latency, connections, nodes and version")],
     ..Command::extension("status", |shell, arguments, _| Box::pin(status(shell, arguments)))
 };
@@ -34,9 +37,9 @@ async fn query(shell: &Shell, before: &[Report]) -> Result<Vec<Report>, Failure>
         if let Ok(answer) = &mut report.answer
             && matches!(answer.mode.as_str(), "leader" | "follower" | "observer")
         {
-            answer.id = match before.get(at).map(|report| &report.answer) {
-                Some(Ok(earlier)) if earlier.mode == answer.mode => earlier.id,
-                _ => server_id::query(shell, &report.server).await,
+            (answer.id, answer.members) = match before.get(at).map(|report| &report.answer) {
+                Some(Ok(earlier)) if earlier.mode == answer.mode => (earlier.id, earlier.members.clone()),
+                _ => server_id::query(shell, &report.server).await.unwrap_or_default(),
             };
         }
     }
@@ -46,10 +49,41 @@ async fn query(shell: &Shell, before: &[Report]) -> Result<Vec<Report>, Failure>
 async fn status(shell: &mut Shell, _: Arguments) -> Outcome {
     let reports = query(shell, &[]).await?;
     show(shell, &reports, None);
+    shell.printer.end_answer();
+    warn_of_members(shell, &reports).await;
     let silent = reports.iter().filter(|report| report.answer.is_err()).count();
     match silent {
         0 => Ok(()),
         _ => Err(Failure::new(format!("{silent} of {} servers are not serving", reports.len()))),
+    }
+}
+
+/// Covers the members that the table does not show as serving.
+async fn warn_of_members(shell: &Shell, reports: &[Report]) {
+    let answers = || reports.iter().filter_map(|report| report.answer.as_ref().ok());
+    let members = BTreeSet::from_iter(answers().flat_map(|answer| &answer.members));
+    let unseen = Vec::from_iter(members.iter().filter(|id| answers().all(|answer| answer.id != Some(***id))));
+    let is_covered = unseen.is_empty() && !members.is_empty() || answers().any(|answer| answer.mode == "standalone");
+    if is_covered && answers().count() == reports.len() {
+        return;
+    }
+    match Query::new("status").send_without_session(shell).await {
+        Ok(result) => {
+            for row in rows(&result).iter().filter(|row| !row["problem"].is_null()) {
+                let zxid = row["zxid"].as_str().map_or(String::new(), |zxid| format!("; its last zxid is {zxid}"));
+                let warning = format!("warning: server {} {}{zxid}", text(&row["server"]), text(&row["problem"]));
+                shell.printer.err(&escaped(&warning));
+            }
+        }
+        Err(failure) if unseen.len() > reports.len() - answers().count() => shell.printer.err(&escaped(&format!(
+            "warning: the state of servers {unseen:?} is unknown, so add them to the connect string. Querying them failed: {}",
+            failure.message
+        ))),
+        Err(failure) if members.is_empty() && answers().any(|answer| answer.mode != "standalone") => {
+            let why = escaped(&failure.message);
+            shell.printer.err(&format!("warning: the state of any other members is unknown. Querying them failed: {why}"));
+        }
+        Err(_) => {}
     }
 }
 

@@ -11,7 +11,7 @@ use crate::output::Output;
 use crate::screen::Screen;
 use crate::shell::Shell;
 use crate::signals::Signals;
-use crate::terminal::{Colour, escaped};
+use crate::terminal::{self, Colour};
 use serde_json::Value;
 use std::time::Duration;
 use tokio::time::sleep;
@@ -61,13 +61,29 @@ const PATHS: &[Column] = &[
     ("nodes", "nodes", Format::Number),
     ("growth", "nodes_growth", Format::Growth),
     ("data", "data_bytes", Format::Bytes),
-    ("growth", "bytes_growth", Format::ByteGrowth),
+    ("data growth", "bytes_growth", Format::ByteGrowth),
     ("busiest client", "top_client", Format::Text),
+];
+
+/// The fields that a narrow terminal may lose, least important first, each with the `--sort` or `--by` value that needs it.
+const OPTIONAL: [(&str, &str); 11] = [
+    ("servers", ""),
+    ("server_ms_per_second", "time"),
+    ("data_bytes", ""),
+    ("bytes_per_second", "bytes"),
+    ("identity", "identity"),
+    ("nodes", ""),
+    ("top_client", ""),
+    ("bytes_growth", "growth"),
+    ("session", "session"),
+    ("writes_per_second", "requests"),
+    ("address", "address"),
 ];
 
 enum View {
     Servers(Monitor),
-    Traffic(Query, &'static [Column]),
+    /// With the optional fields.
+    Traffic(Query, &'static [Column], Vec<&'static str>),
 }
 
 impl View {
@@ -85,29 +101,37 @@ impl View {
         {
             return misused(format!("--{option} does not apply to {}", arguments.get(0).unwrap_or("servers")));
         }
+        let needed = [arguments.value("-sort").unwrap_or("requests"), arguments.value("-by").unwrap_or("session")];
+        let optional = OPTIONAL.iter().filter(|(_, value)| !needed.contains(value)).map(|(field, _)| *field).collect();
         match (arguments.get(0), arguments.get(1)) {
-            (Some("paths"), None) => Ok(View::Traffic(query("top_paths"), PATHS)),
-            (Some("paths"), Some(path)) => Ok(View::Traffic(query("top_paths").with_path(shell, path)?, PATHS)),
+            (Some("paths"), None) => Ok(View::Traffic(query("top_paths"), PATHS, optional)),
+            (Some("paths"), Some(path)) => {
+                Ok(View::Traffic(query("top_paths").with_path(shell, path)?, PATHS, optional))
+            }
             (_, Some(word)) => misused(format!("unexpected argument '{word}'")),
-            (Some("clients"), None) => Ok(View::Traffic(query("top_clients"), CLIENTS)),
+            (Some("clients"), None) => Ok(View::Traffic(query("top_clients"), CLIENTS, optional)),
             (_, None) => Ok(View::Servers(Monitor::default())),
         }
     }
 
     /// Returns the text if `is_screen`, and otherwise prints it. The outcome is a failure if the answer is partial.
     async fn refresh(&mut self, shell: &Shell, is_screen: bool) -> Result<(String, Outcome), Failure> {
-        let (query, columns) = match self {
+        let (query, all, optional) = match self {
             View::Servers(monitor) => return Ok((monitor.refresh(shell, is_screen).await?, Ok(()))),
-            View::Traffic(query, columns) => (query, columns),
+            View::Traffic(query, all, optional) => (query, all, optional),
         };
         let result = query.send(shell).await?;
+        let columns = columns::fit(&result, all, optional, terminal::columns().unwrap_or(usize::MAX));
+        let hidden = all.len() - columns.len();
+        let footer =
+            periods(&result) + &if hidden > 0 { format!("; {hidden} column(s) do not fit") } else { String::new() };
         if !is_screen {
-            columns::print(&shell.printer, &result, columns);
-            shell.printer.err(&periods(&result));
+            columns::print(&shell.printer, &result, &columns);
+            shell.printer.err(&footer);
             return Ok((String::new(), incident::finish(&shell.printer, &result)));
         }
-        let mut lines = vec![columns::table(shell.printer.colours, &result, columns), periods(&result)];
-        lines.extend(incident::notes(&result).map(|note| format!("note: {}", escaped(note))));
+        let mut lines = vec![columns::table(shell.printer.colours, &result, &columns), footer];
+        lines.extend(incident::notes(&result));
         Ok((lines.join("\n"), incident::check_complete(&result)))
     }
 }

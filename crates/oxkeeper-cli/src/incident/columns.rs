@@ -85,6 +85,18 @@ pub(crate) fn table(colours: Colours, result: &Value, columns: &[Column]) -> Str
     lines.iter().enumerate().map(join).collect::<Vec<_>>().join("\n")
 }
 
+/// Drops the columns of the `optional` fields, in that order, until the rows fit in `width`.
+pub(crate) fn fit(result: &Value, columns: &[Column], optional: &[&str], width: usize) -> Vec<Column> {
+    let mut columns = columns.to_vec();
+    for field in optional {
+        if table(Colours::default(), result, &columns).lines().all(|line| line.chars().count() <= width) {
+            break;
+        }
+        columns.retain(|(_, shown, _)| shown != field);
+    }
+    columns
+}
+
 /// JSON has all fields of a row, with their raw values.
 pub(crate) fn print(printer: &Printer, result: &Value, columns: &[Column]) {
     let cells = |row| columns.iter().fold(Fields::new(), |fields, column| fields.with(column.0, cell(row, *column)));

@@ -9,15 +9,17 @@ use crate::place;
 use crate::printer::Printer;
 use crate::shell::Shell;
 use crate::signals::Signals;
-use crate::terminal::escaped;
-use oxkeeper_client::{ClientError, OpCode, call};
+use oxkeeper_client::{Client, ClientError, OpCode, SessionState, call};
 use oxkeeper_incident::time::{Since, time_text};
 use oxkeeper_proto::extension::command::IncidentQuery;
 use serde_json::Value;
 use std::time::Duration;
+use tokio::time::timeout;
 
 /// The server also cancels a scan that is no longer polled.
 const CANCEL_TIMEOUT: Duration = Duration::from_secs(1);
+/// By default the server closes such a connection after this time.
+const SESSIONLESS_TIMEOUT: Duration = Duration::from_secs(10);
 
 pub(crate) struct Query {
     name: &'static str,
@@ -58,11 +60,28 @@ impl Query {
     }
 
     pub async fn send(&self, shell: &Shell) -> Result<Value, Failure> {
+        checked(self.exchange(shell.client()).await?)
+    }
+
+    /// For `events` and `status`, which must not wait for a quorum. Older servers need the shell's session.
+    pub async fn send_without_session(&self, shell: &Shell) -> Result<Value, Failure> {
+        let client = shell.connect_without_session()?;
+        let result = timeout(SESSIONLESS_TIMEOUT, self.exchange(&client)).await;
+        let is_refused = client.current_state() == SessionState::AuthFailed;
+        client.abandon();
+        match result {
+            Ok(Ok(result)) => checked(result),
+            Ok(Err(failure)) if is_refused => Err(failure),
+            _ => self.send(shell).await,
+        }
+    }
+
+    async fn exchange(&self, client: &Client) -> Result<Value, Failure> {
         let parameters = form_urlencoded::Serializer::new(String::new()).extend_pairs(&self.parameters).finish();
         let request = IncidentQuery::path(self.name, &parameters);
         // The result replaces the path of this sync. A server without the feature echoes it.
         let body = [&(request.len() as u32).to_be_bytes(), request.as_bytes()].concat();
-        let send = || shell.client().call(call::raw(OpCode::Sync, "", body.clone()));
+        let send = || client.call(call::raw(OpCode::Sync, "", body.clone()));
         let mut response = send().await;
         if matches!(response, Err(ClientError::ConnectionLost { .. })) && self.name != "kill_session" {
             response = send().await;
@@ -70,12 +89,7 @@ impl Query {
         let response = response.map_err(|error| Failure::of(error, "/"))?;
         let unsupported =
             "this server runs ZooKeeper or an older Oxkeeper, or has incidentCommands=false; connect to another member";
-        let result: Value =
-            serde_json::from_slice(response.get(4..).unwrap_or_default()).map_err(|_| Failure::new(unsupported))?;
-        match result["error"].as_str() {
-            Some(error) => Err(Failure::new(error)),
-            None => Ok(result),
-        }
+        serde_json::from_slice(response.get(4..).unwrap_or_default()).map_err(|_| Failure::new(unsupported))
     }
 
     /// Sends a query that starts a scan of the logs, and waits for its result.
@@ -90,7 +104,7 @@ impl Query {
                 result = poll.as_ref().unwrap_or(self).send(shell) => result?,
                 signal = signals.next() => {
                     if let Some(poll) = poll {
-                        let _ = tokio::time::timeout(CANCEL_TIMEOUT, poll.with("cancel", true).send(shell)).await;
+                        let _ = timeout(CANCEL_TIMEOUT, poll.with("cancel", true).send(shell)).await;
                     }
                     return Err(Failure::signalled(signal, "cancelled"));
                 }
@@ -103,12 +117,17 @@ impl Query {
     }
 }
 
+fn checked(result: Value) -> Result<Value, Failure> {
+    if result["error"].is_null() { Ok(result) } else { Err(Failure::new(columns::text(&result["error"]))) }
+}
+
 pub(crate) fn rows(result: &Value) -> &[Value] {
     result["rows"].as_array().map_or(&[], Vec::as_slice)
 }
 
-pub(crate) fn notes(result: &Value) -> impl Iterator<Item = &str> {
-    result["notes"].as_array().into_iter().flatten().filter_map(Value::as_str)
+/// One line each.
+pub(crate) fn notes(result: &Value) -> impl Iterator<Item = String> {
+    result["notes"].as_array().into_iter().flatten().map(|note| format!("note: {}", columns::text(note)))
 }
 
 pub(crate) fn check_complete(result: &Value) -> Outcome {
@@ -121,6 +140,6 @@ pub(crate) fn check_complete(result: &Value) -> Outcome {
 /// Prints the notes below the rows.
 pub(crate) fn finish(printer: &Printer, result: &Value) -> Outcome {
     printer.end_answer();
-    notes(result).for_each(|note| printer.err(&format!("note: {}", escaped(note))));
+    notes(result).for_each(|note| printer.err(&note));
     check_complete(result)
 }

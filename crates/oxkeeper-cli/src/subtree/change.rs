@@ -1,6 +1,6 @@
 //! [`Changes`]: makes a subtree hold given entries, or only tells what that would change.
 
-use super::access;
+use super::access::{self, Access};
 use super::entry::{Entry, place};
 use super::location::Place;
 use super::sequence::{self, Counters, Wanted};
@@ -50,26 +50,25 @@ pub struct Changes<'a> {
     mode: Mode,
     /// The target's session, or a one-time session.
     client: Client,
-    identity: Identity,
+    /// `None` until a parent is protected.
+    access: Option<Access>,
     /// Final ACLs of parents, to be set once their children exist.
     deferred: Vec<(String, Vec<Acl>)>,
     pub counters: Counters,
-}
-
-/// Who receives temporary access to protected parents.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Identity {
-    NotNeededYet,
-    User,
-    OneTime,
 }
 
 type Found = Option<(Vec<u8>, Stat, Vec<Acl>)>;
 
 impl<'a> Changes<'a> {
     pub fn new(target: &'a Place, mode: Mode) -> Changes<'a> {
-        let (client, identity) = (target.client.clone(), Identity::NotNeededYet);
-        Changes { target, mode, client, identity, deferred: Vec::new(), counters: Counters::default() }
+        Changes {
+            target,
+            mode,
+            client: target.client.clone(),
+            access: None,
+            deferred: Vec::new(),
+            counters: Counters::default(),
+        }
     }
 
     /// Writes the next entries, parents first, and returns the changes. After an error, others of the page may have been made.
@@ -102,19 +101,15 @@ impl<'a> Changes<'a> {
 
     /// Chooses the identity to write with, and refuses ACLs that no one could satisfy afterwards.
     async fn prepare(&mut self, steps: &[Step<'_>]) -> Outcome {
-        if !self.mode.is_dry && self.identity == Identity::NotNeededYet && steps.iter().any(Step::needs_grant) {
-            self.identity = if access::is_authenticated(self.target).await? {
-                Identity::User
-            } else {
-                self.client = access::one_time_session(self.target).await?;
-                Identity::OneTime
-            };
+        if !self.mode.is_dry && self.access.is_none() && steps.iter().any(Step::needs_grant) {
+            let access = self.access.insert(Access::open(self.target).await?);
+            self.client = access.one_time.as_ref().unwrap_or(&self.target.client).clone();
         }
         for Step { path, entry, .. } in steps.iter().filter(|step| !matches!(step.change, Change::Data { .. })) {
             if !self.mode.is_forced {
                 access::check_unmasked(path, entry)?;
             }
-            if self.identity == Identity::OneTime && entry.acl.iter().any(|acl| acl.id.scheme == "auth") {
+            if self.access.as_ref().is_some_and(|access| access.is_anonymous) && access::names_session(&entry.acl) {
                 return Err(Failure::new(format!("Acl is not valid : {path}; the auth scheme needs addauth first")));
             }
         }
@@ -127,15 +122,21 @@ impl<'a> Changes<'a> {
             match change {
                 Change::Create { .. } => {
                     let mut options = entry.options();
-                    if step.needs_grant() {
-                        options.acl.push(access::grant());
+                    let grant = match &self.access {
+                        // The user's own session must set such an ACL, or it would keep the one-time identity.
+                        Some(_) if access::names_session(&entry.acl) => Some(access::session_grant()),
+                        Some(access) if step.needs_grant() => Some(access.grant.clone()),
+                        _ => None,
+                    };
+                    if let Some(grant) = grant {
+                        options.acl.extend(grant);
                         self.deferred.push((path.clone(), entry.acl.clone()));
                     }
                     creates.push((path, self.client.create(path, &entry.data, options)));
                 }
                 Change::Data { .. } => updates.push(self.client.set(path, &entry.data, *version)),
                 Change::Acl if entry.has_children => self.deferred.push((path.clone(), entry.acl.clone())),
-                Change::Acl => updates.push(self.client.set_acl(path, &entry.acl, *version)),
+                Change::Acl => updates.push(self.setter(&entry.acl).set_acl(path, &entry.acl, *version)),
                 Change::Sequence { .. } => unreachable!("counters are advanced after all steps"),
             }
         }
@@ -152,6 +153,11 @@ impl<'a> Changes<'a> {
             outcome = outcome.and(request.await.map(drop));
         }
         outcome
+    }
+
+    /// The session that sets this ACL.
+    fn setter(&self, acl: &[Acl]) -> &Client {
+        if access::names_session(acl) { &self.target.client } else { &self.client }
     }
 
     /// Follows the last [`Changes::put`]. A counter that cannot be advanced does not hold up the others.
@@ -178,9 +184,9 @@ impl<'a> Changes<'a> {
     pub async fn finish(self) -> Outcome {
         let (mut unset, mut first_error) = (self.deferred.len(), None);
         'pages: for page in self.deferred.chunks(PAGE) {
-            let requests: Vec<_> = page.iter().map(|(path, acl)| self.client.set_acl(path, acl, -1)).collect();
+            let requests: Vec<_> = page.iter().map(|(path, acl)| self.setter(acl).set_acl(path, acl, -1)).collect();
             for ((path, acl), request) in page.iter().zip(requests) {
-                match answered(request, || self.client.set_acl(path, acl, -1)).await {
+                match answered(request, || self.setter(acl).set_acl(path, acl, -1)).await {
                     Err(error) if !error.is(ErrorCode::NoNode) => {
                         let has_server = matches!(error, ClientError::Server { .. });
                         first_error.get_or_insert((path, error));
@@ -197,7 +203,7 @@ impl<'a> Changes<'a> {
                 format!("{unset} node(s) may lack their final ACL, starting at {path}: check them with getAcl");
             return Err(self.target.failed(error).followed_by(&advice));
         }
-        if self.identity == Identity::OneTime {
+        if self.access.is_some_and(|access| access.one_time.is_some()) {
             // The session owns nothing, and expires if this fails.
             let _ = self.client.close().await;
             // The user's session may be on a server that has not applied these writes yet.

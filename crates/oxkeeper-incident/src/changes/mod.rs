@@ -49,6 +49,10 @@ pub trait Access {
     fn allows(&self, acl: &[Acl], perms: Perms) -> bool;
     /// The ACL as `getAcl` would return it.
     fn visible_acl(&self, acl: &[Acl]) -> Vec<Acl>;
+    /// The ACL as a row of `changes` shows it.
+    fn listed_acl(&self, acl: &[Acl]) -> Vec<Acl> {
+        self.visible_acl(acl)
+    }
 }
 
 /// For a reader who has the files themselves.
@@ -230,9 +234,10 @@ fn row(
     access: &dyn Access,
 ) -> Value {
     let value = |node: Option<&Node>| match operation {
-        Operation::SetAcl => {
-            node.map(|node| json!({ "acl": Vec::from_iter(access.visible_acl(&node.acl).iter().map(acl_text)) }))
-        }
+        // The new ACL may have shut the reader out.
+        Operation::SetAcl => node
+            .filter(|node| access.allows(&node.acl, Perms::READ) || access.allows(&node.acl, Perms::ADMIN))
+            .map(|node| json!({ "acl": Vec::from_iter(access.listed_acl(&node.acl).iter().map(acl_text)) })),
         _ => node?.data.as_ref().map(data_json),
     };
     let is_persistent = old.is_some_and(|old| match old.owner {
@@ -273,14 +278,19 @@ fn data_json(Data { start, length }: &Data) -> Value {
     }
 }
 
-/// Quoted so that both the Oxkeeper shell and bash read the path as one word.
-fn recover_command(option: &str, path: &str, before: Zxid) -> String {
+/// The command that undoes a change. `option` is empty or ends with a space.
+///
+/// The Oxkeeper shell and bash read the path as one word. So do other POSIX shells, except for the last form, in which they
+/// find no quote that could end the word early.
+pub fn recover_command(option: &str, path: &str, before: Zxid) -> String {
     let word = if path.chars().all(|c| c.is_alphanumeric() || "/-_.:@+=,".contains(c)) {
         path.to_owned()
-    } else if path.contains('\'') {
-        format!("$'{}'", path.replace('\\', "\\\\").replace('\'', "\\'"))
-    } else {
+    } else if !path.contains('\'') {
         format!("'{path}'")
+    } else if !path.contains(['"', '$', '`', '\\', '!']) {
+        format!("\"{path}\"")
+    } else {
+        format!("$'{}'", path.replace('\\', r"\\").replace('\'', r"\x27"))
     };
     format!("recover {option}{word} {before}")
 }
@@ -350,6 +360,8 @@ impl Export {
 }
 
 /// The state just before the transaction `before`, without ephemeral nodes. Of the request, only the path and recursion count.
+///
+/// With a `bytes_max`, the document is at most a third larger than that, even once it is escaped as a JSON string.
 pub fn export(
     files: &Files,
     request: &Request,
@@ -385,6 +397,9 @@ pub fn export(
     }
     let (mut document, mut hidden) = (Vec::new(), 0);
     let mut writer = Writer::begin(&mut document, top).map_err(|error| error.to_string())?;
+    if bytes_max < usize::MAX {
+        writer = writer.without_text();
+    }
     for (path, node) in &nodes.nodes {
         let kind = match node.owner {
             Owner::Session(_) => continue,

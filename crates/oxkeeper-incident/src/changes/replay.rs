@@ -9,8 +9,9 @@ use oxkeeper_types::{Acl, OpCode, Owner, SessionId, Zxid, acl, path};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// What a node takes in memory and in an export, besides its path and data.
-const NODE_BYTES: usize = 96;
+/// What a node takes in memory and in an export, besides its path, data and ACL.
+const NODE_BYTES: usize = 76;
+const ACL_ENTRY_BYTES: usize = 9;
 
 #[derive(Clone)]
 pub(super) struct Node {
@@ -125,7 +126,10 @@ impl<F: Fn(&str) -> bool> Nodes<F> {
         if self.is_too_large() {
             return None;
         }
-        let size = |node: &Node| NODE_BYTES + path.len() + node.data.as_ref().map_or(0, |data| data.start.len());
+        let size = |node: &Node| {
+            let acl = node.acl.iter().map(|entry| ACL_ENTRY_BYTES + entry.id.scheme.len() + escaped_len(&entry.id.id));
+            NODE_BYTES + escaped_len(path) + acl.sum::<usize>() + node.data.as_ref().map_or(0, |data| data.start.len())
+        };
         self.bytes += node.as_ref().map_or(0, size);
         let old = match (node, self.nodes.get_mut(path)) {
             (Some(node), Some(old)) => Some(std::mem::replace(old, node)),
@@ -163,6 +167,11 @@ impl<F: Fn(&str) -> bool> Nodes<F> {
         };
         Some(self.put(path, node))
     }
+}
+
+/// At most its length in a response, which holds the export's JSON as a JSON string.
+fn escaped_len(text: &str) -> usize {
+    text.len() + 6 * text.bytes().filter(|byte| matches!(byte, ..b' ' | b'"' | b'\\')).count()
 }
 
 /// The root is its own parent.

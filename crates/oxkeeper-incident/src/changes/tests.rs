@@ -137,13 +137,26 @@ fn a_recursive_delete_is_undone_from_its_start() {
     (0..11).for_each(|_| history.set("/it's/b", "new"));
     ["/it's/a/x", "/it's/a", "/it's/b", "/it's"].iter().for_each(|path| history.add(delete(path)));
     let result = history.scan(&Request { limit: 1, ..request("/it's", false) }, &FullAccess);
-    assert_eq!(result["rows"][0]["undo"], r"recover -R $'/it\'s' 0x12");
+    assert_eq!(result["rows"][0]["undo"], r#"recover -R "/it's" 0x12"#);
     let export =
         |bytes_max| export(&history.files(|| true), &request("/it's", true), Zxid(0x12), &FullAccess, bytes_max);
     let entries = oxkeeper_export::json::read(&export(1 << 20).unwrap().document).unwrap().entries;
     assert_eq!(Vec::from_iter(entries.iter().map(|entry| entry.path.as_str())), ["", "/a", "/a/x", "/b"]);
     assert_eq!(entries[3].data, b"new");
     assert!(export(200).err().unwrap().contains("held more than"));
+}
+
+#[test]
+fn the_limit_of_an_export_covers_escapes_and_acls() {
+    let mut history = History::new();
+    history.create("/a", &"\0".repeat(9000));
+    let acl = vec![Acl::new(Perms::ALL, Id::new("sasl", "\"".repeat(1000)))];
+    history.add(Txn::SetAcl { path: "/a".into(), acl, version: 1 });
+    history.set("/a", "");
+    let export = |before| export(&history.files(|| true), &request("/a", true), Zxid(before), &FullAccess, 10_000);
+    let document = String::from_utf8(export(2).unwrap().document).unwrap();
+    assert!(json!(document).to_string().len() < 13_400);
+    assert!(export(3).err().unwrap().contains("held more than"));
 }
 
 #[test]

@@ -4,7 +4,7 @@
 
 use super::TransferError;
 use crate::jute::Reader;
-use oxkeeper_types::ServerId;
+use oxkeeper_types::{ServerId, SessionId};
 
 /// `move-leader ID`. The result is `ok` or `error: REASON`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -41,6 +41,9 @@ pub struct IncidentQuery<'a>(pub &'a [u8]);
 
 impl IncidentQuery<'_> {
     const PREFIX: &'static str = "query ";
+    /// A client that "resumes" this session gets a connection without one, even from a server without a quorum. It can only
+    /// authenticate and query. Other servers take it for an expired session.
+    pub const SESSIONLESS: (SessionId, [u8; 16]) = (SessionId(-1), *b"oxkeeper queries");
 
     /// `parameters` are form-encoded.
     pub fn path(name: &str, parameters: &str) -> String {

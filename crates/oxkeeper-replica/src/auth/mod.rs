@@ -129,13 +129,21 @@ pub fn user_names<'a>(options: &AuthOptions, ids: &'a [Id]) -> Vec<(&'a str, &'a
         .collect()
 }
 
+/// The user name of an identity, as other clients and log readers may see it. It is empty if the scheme has no provider.
+///
+/// A digest credential without a colon or a password is its own user name, so anyone who read that name could log in with it.
+pub fn public_user_name<'a>(options: &AuthOptions, id: &'a Id) -> &'a str {
+    let Some(scheme) = Scheme::known(options, &id.scheme) else { return "" };
+    let name = scheme.user_name(&id.id);
+    let is_whole = |suffix| digest_id(options.digest_algorithm, &format!("{name}{suffix}")) == id.id;
+    let is_secret = scheme == Scheme::Digest && ["", ":"].into_iter().any(is_whole);
+    if is_secret { "(hidden)" } else { name }
+}
+
 /// The comma-separated user names for the audit log, or `None` if there are none (`AuthUtil.getUsers`).
 pub fn joined_user_names(options: &AuthOptions, ids: &[Id]) -> Option<String> {
-    let names: Vec<&str> = ids
-        .iter()
-        .filter_map(|id| Scheme::known(options, &id.scheme).map(|scheme| scheme.user_name(&id.id)))
-        .filter(|name| !name.trim().is_empty())
-        .collect();
+    let names: Vec<&str> =
+        ids.iter().map(|id| public_user_name(options, id)).filter(|name| !name.trim().is_empty()).collect();
     if names.is_empty() { None } else { Some(names.join(",")) }
 }
 

@@ -26,6 +26,7 @@ const WORDS: &[&str] = &["srvr", "mntr", "stat", "isro"];
 const NOT_ALLOWED: &str = "is not executed because it is not in the whitelist";
 const FOR_PROBES: &str = "the server must trust the CA of its own certificate, or have a loopback-only clientPort \
     (clientPortAddress=127.0.0.1)";
+const TURNED_AWAY: &str = "the server closed the connection at once, as it does at maxCnxns or maxClientCnxns";
 const NOT_SERVING: &str = "not currently serving requests";
 
 /// `config` is the path of a zoo.cfg; without one it is that of the surroundings, as for `zkServer.sh`.
@@ -109,16 +110,18 @@ fn ask(question: Question, port: &ClientPort, tls: &Tls, patience: Duration) -> 
     if question == Question::Live {
         // Whether `ruok` is allowed does not matter: a refusal is a sign of life.
         return match ask("ruok") {
-            Ok(answer) if answer.is_empty() => {
-                Err(format!("{}:{}: connection closed without a response", port.host, port.port))
-            }
+            answer if is_turned_away(&answer) => Ok(format!("live: {TURNED_AWAY}")),
             Ok(_) => Ok("live".into()),
             Err(error) if is_refusal(&error) => Ok(format!("live: {error}")),
             Err(error) => Err(error.to_string()),
         };
     }
     for word in WORDS {
-        let answer = ask(word).map_err(|error| match is_refusal(&error) {
+        let answer = ask(word);
+        if is_turned_away(&answer) {
+            return Err(format!("{}:{}: {TURNED_AWAY}", port.host, port.port));
+        }
+        let answer = answer.map_err(|error| match is_refusal(&error) {
             true => format!("{error}; {FOR_PROBES}"),
             false => error.to_string(),
         })?;
@@ -131,6 +134,14 @@ fn ask(question: Question, port: &ClientPort, tls: &Tls, patience: Duration) -> 
     Err(format!("{}:{}: no status command is enabled; add srvr to 4lw.commands.whitelist", port.host, port.port))
 }
 
+/// Only a running server accepts a connection and then closes it. One that hangs leaves it in the backlog.
+fn is_turned_away(answer: &io::Result<String>) -> bool {
+    use ErrorKind::{BrokenPipe, ConnectionReset, UnexpectedEof};
+    answer
+        .as_ref()
+        .map_or_else(|error| matches!(error.kind(), BrokenPipe | ConnectionReset | UnexpectedEof), String::is_empty)
+}
+
 /// What the answer to one of the words tells: the mode of a server that serves, or why it does not. `None`: nothing.
 fn state(answer: &str) -> Option<Result<&str, String>> {
     if answer.contains(NOT_ALLOWED) {
@@ -138,6 +149,9 @@ fn state(answer: &str) -> Option<Result<&str, String>> {
     }
     let advice: String =
         answer.lines().filter_map(|line| line.strip_prefix("Advice: ")).flat_map(|line| ["\n", line]).collect();
+    if advice.contains("(leaderServes=no)") {
+        return Some(Ok("leader (leaderServes=no)"));
+    }
     if answer.contains(NOT_SERVING) || answer == "null" {
         return Some(Err(format!("the server is running but has no quorum{advice}")));
     }

@@ -4,6 +4,7 @@ use super::text::{average, date, mode_name};
 use super::{ServerInfo, mntr};
 use crate::admin::report::{Connection, Reporter};
 use crate::peer::directory::Directory;
+use crate::shared::server_state::NotServing;
 use crate::util::lock::lock;
 use oxkeeper_machine::sync::atomic::{AtomicI64, Ordering::Relaxed};
 use oxkeeper_proto::frame::FourLetterWord as Word;
@@ -27,6 +28,9 @@ pub fn answer(reporter: &Reporter, info: &ServerInfo, word: Word, mask: Option<i
     let mut response = answer_unlisted(reporter, info, word, mask);
     // The advice follows ZooKeeper's text, which scripts search for.
     if matches!(word, Word::Srvr | Word::Stat) && (!reporter.is_serving() || reporter.mode() == Mode::ReadOnly) {
+        if let Err(why @ NotServing::DedicatedLeader) = reporter.serving.admission() {
+            response += &format!("Advice: {why}\n");
+        }
         let advice = lock(&reporter.serving.history.member.advice);
         response.extend(advice.iter().flat_map(|advice| advice.lines()).map(|line| format!("Advice: {line}\n")));
     }

@@ -8,6 +8,9 @@ pub(crate) mod prometheus;
 pub mod report;
 pub(crate) mod text;
 
+#[doc(hidden)]
+pub use incident::stored_events;
+
 use crate::admin::report::Reporter;
 use crate::client::port::Command;
 use crate::peer::directory::CurrentDirectory;

@@ -88,7 +88,7 @@ impl Connection {
         }
         let unread_bytes = || if self.readable { self.sender.socket.arrived() } else { 0 };
         let is_active = self.activity.end_turn(self.sender.waiting() < unsent_bytes, unread_bytes);
-        if is_active && !self.touched && self.protocol.is_authorised(&port.serving.options.auth) {
+        if is_active && !self.touched && self.has_session() && self.protocol.is_authorised(&port.serving.options.auth) {
             self.touch(scratch);
         }
     }

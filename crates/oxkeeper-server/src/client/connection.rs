@@ -220,7 +220,8 @@ impl Connection {
             .and_then(|()| self.check_handshake())
             .and_then(|()| self.check_keeper_support(port))
             .and_then(|()| self.take_pending(port, scratch, &mut out))
-            .and_then(|()| self.read_and_take(port, scratch, &mut out));
+            .and_then(|()| self.read_and_take(port, scratch, &mut out))
+            .and_then(|()| self.count_large_input(port, self.pending.len()));
         if let Err(end) = done {
             self.finish(port, end);
         }
@@ -338,6 +339,9 @@ impl Connection {
 
     /// Passes the client's new identities on to everything that keeps a copy.
     pub(super) fn on_authenticated(&self, port: &ClientPort) {
+        if !self.has_session() {
+            return;
+        }
         lock(&port.serving.watches).set_auth(self.link.conn, self.protocol.ids().clone());
         port.serving.identify(&port.core.incidents, &self.link, self.protocol.session(), self.protocol.ids());
     }
@@ -468,6 +472,7 @@ impl Connection {
         self.take_sender_back();
         self.release_in_flight(port);
         self.abandon_large_read(&mut scratch.large_reads);
+        self.count_large_input(port, 0).expect("nothing is added");
         if !self.is_settled {
             bump(&port.metrics.io[self.link.thread].tls_settled, 1);
         }

@@ -6,7 +6,6 @@ use super::connection::{Connection, Turn};
 use super::host::{GUESTS, Host};
 use super::large_read::LargeReads;
 use super::port::{ClientPort, Inbox};
-use super::protocol::Phase;
 use crate::observability::metrics::bump;
 use crate::observability::traffic::Sampler;
 use crate::shared::core_queue::CoreEvent;
@@ -474,7 +473,7 @@ impl IoThread {
         for slot in late {
             if self.connections[slot].is_login_overdue(&self.port, now) {
                 self.connections[slot].log_close("the client did not authenticate in time");
-            } else if self.connections[slot].protocol.phase() == Phase::Established {
+            } else if self.connections[slot].has_session() && !self.connections[slot].is_closing() {
                 self.connections[slot].drops_backlog = true;
                 self.connections[slot].log_close(
                     "the client has sent nothing for almost its session timeout, and does not acknowledge packets",

@@ -4,6 +4,7 @@
 //! requests.
 
 use super::connection::Connection;
+use super::io_thread::READ_BYTES;
 use super::port::ClientPort;
 use super::protocol::{Request, write_status};
 use super::requests::End;
@@ -23,8 +24,8 @@ use oxkeeper_types::{ErrorCode, OpCode, Stat, Xid, Zxid};
 use std::borrow::Cow;
 use std::net::SocketAddr;
 
-/// The limit of a multiRead request, unless `jute.maxbuffer` is higher. ClickHouse does not split one, and it is never logged.
-const MULTI_READ_BYTES_MAX: usize = 16 << 20;
+/// A request's length and header, and the type of its first part if it is a multi.
+const HEAD_BYTES: usize = 16;
 
 /// What this server can offer.
 pub(crate) struct KeeperSupport {
@@ -83,12 +84,18 @@ pub(super) struct Dialect {
     flags: Flags,
     /// The rest of an oversized request, which is dropped as it arrives.
     bytes_to_discard: usize,
+    /// The limit of a multiRead, unless `jute.maxbuffer` is higher. ClickHouse does not split one, and it is never logged.
+    multi_read_bytes_max: usize,
+    has_refused_write: bool,
+    /// This connection's share of `largeRequestMaxBytes`.
+    large_bytes: usize,
 }
 
 /// A request beyond its size limit.
 #[derive(Debug)]
 pub(super) struct Oversized {
     header: RequestHeader,
+    first_part: i32,
     bytes: usize,
     bytes_max: usize,
     /// How much of its frame has arrived, including the length.
@@ -132,14 +139,15 @@ impl Dialect {
     /// `None` until the request's header has arrived.
     #[inline]
     pub fn oversized(&self, input: &[u8], frame_bytes_max: usize) -> Option<Oversized> {
-        if !self.is_active() {
+        if !self.is_active() || input.len() < HEAD_BYTES {
             return None;
         }
         let r = &mut Reader::unbounded(input);
         let (bytes, header) = (usize::try_from(r.int().ok()?).ok()?, RequestHeader::read(r).ok()?);
         let is_multi_read = header.op == OpCode::MultiRead.number();
-        let bytes_max = frame_bytes_max.max(if is_multi_read { MULTI_READ_BYTES_MAX } else { 0 });
-        (bytes > bytes_max).then(|| Oversized { header, bytes, bytes_max, received: input.len().min(4 + bytes) })
+        let bytes_max = frame_bytes_max.max(if is_multi_read { self.multi_read_bytes_max } else { 0 });
+        let (first_part, received) = (r.int().ok()?, input.len().min(4 + bytes));
+        (bytes > bytes_max).then_some(Oversized { header, first_part, bytes, bytes_max, received })
     }
 
     /// Returns how many of the next `available` bytes belong to an oversized request.
@@ -169,6 +177,7 @@ impl Connection {
             if request.op == OpCode::GetData {
                 w.buffer(Some(&flags.data()));
                 self.protocol.keeper.flags = self.protocol.keeper.flags.union(flags);
+                self.protocol.keeper.multi_read_bytes_max = port.options.large_requests_bytes_max;
             }
             w.stat(&Stat { data_length: flags.data().len() as i32, ..Stat::default() });
         });
@@ -186,18 +195,56 @@ impl Connection {
         Ok(())
     }
 
-    /// ClickHouse would take `MarshallingError` for a lost session and retry.
+    /// Counts the `buffered` bytes of a multiRead beyond `jute.maxbuffer` against `largeRequestMaxBytes` as they arrive, and until
+    /// it is served. As in ZooKeeper, a request that does not fit closes its connection.
+    #[inline]
+    pub(super) fn count_large_input(&mut self, port: &ClientPort, buffered: usize) -> Result<(), End> {
+        let bytes_max = port.options.large_requests_bytes_max;
+        // The buffer also holds the start of the next request.
+        let is_large = self.protocol.keeper.is_active() && buffered > port.options.frame_bytes_max + 4 + READ_BYTES;
+        let bytes = if is_large { buffered.min(bytes_max) } else { 0 };
+        let before = self.protocol.keeper.large_bytes;
+        if bytes == before || bytes < before && self.is_reading_in_slices() {
+            return Ok(());
+        }
+        self.protocol.keeper.large_bytes = bytes;
+        let others = port.large_bytes.fetch_add(bytes.wrapping_sub(before), Relaxed) - before;
+        if bytes > before && others + bytes > bytes_max {
+            bump(&port.metrics.io[self.link.thread].large_requests_rejected, 1);
+            return Err(End::Because(format!(
+                "its multiRead exceeds largeRequestMaxBytes, with {others} other bytes in flight"
+            )));
+        }
+        Ok(())
+    }
+
+    /// Responds with `BadArguments`, which fails a query at once and keeps the session.
+    ///
+    /// ClickHouse's replication queue retries such a write for ever, and reduces its batches only after losing the session. So a
+    /// second one closes the connection, as ZooKeeper does for the first. The transaction log's clean-up, which begins with a
+    /// check-stat, never reduces its batch, and would only lose session after session.
     #[cold]
-    pub(super) fn refuse_oversized(&mut self, port: &ClientPort, frame: &Oversized, out: &mut Vec<u8>) {
-        let Oversized { header: RequestHeader { xid, op }, bytes, bytes_max, received } = *frame;
-        tracing::warn!(
-            "session {}: refused a request of type {op} with BadArguments: it has {bytes} bytes, and the limit is \
-             {bytes_max}. Send smaller batches, or raise jute.maxbuffer on all servers",
-            self.protocol.session()
+    pub(super) fn refuse_oversized(
+        &mut self,
+        port: &ClientPort,
+        frame: &Oversized,
+        out: &mut Vec<u8>,
+    ) -> Result<(), End> {
+        let Oversized { header: RequestHeader { xid, op }, first_part, bytes, bytes_max, received } = *frame;
+        let is_read = op == OpCode::MultiRead.number();
+        let key = if is_read { "largeRequestMaxBytes" } else { "jute.maxbuffer" };
+        let why = format!(
+            "it has {bytes} bytes, and the limit is {bytes_max}. Send smaller batches, or raise {key} on all servers"
         );
-        self.protocol.keeper.bytes_to_discard = 4 + bytes - received;
         bump(&port.metrics.io[self.link.thread].large_requests_rejected, 1);
+        let may_adapt = op == OpCode::Multi.number() && first_part != Extension::CheckStat.number();
+        if may_adapt && std::mem::replace(&mut self.protocol.keeper.has_refused_write, true) {
+            return Err(End::Because(format!("it has sent another oversized multi: {why}")));
+        }
+        tracing::warn!("session {}: refused a request of type {op} with BadArguments: {why}", self.protocol.session());
+        self.protocol.keeper.bytes_to_discard = 4 + bytes - received;
         self.refuse(port, (xid, op), ErrorCode::BadArguments, out);
+        Ok(())
     }
 
     /// Returns false if the response must wait.

@@ -2,29 +2,76 @@
 //!
 //! The response carries JSON in place of the path. A server without this feature echoes the request. The request stays in
 //! the connection's input until a `query` thread has its result.
+//!
+//! No session can open without a quorum, so the shell may connect without one. The core never learns of such a connection,
+//! and the I/O thread closes it after the handshake timeout.
 
 use super::connection::Connection;
 use super::port::ClientPort;
-use super::protocol::Request;
+use super::protocol::{Action, Request, write_status};
+use super::requests::End;
 use crate::shared::incidents::Caller;
 use crate::util::lock::lock;
 use oxkeeper_machine::sync::{Arc, Mutex};
-use oxkeeper_proto::client::ReplyHeader;
+use oxkeeper_proto::client::{ConnectRequest, ConnectResponse, ReplyHeader};
 use oxkeeper_proto::extension::command::IncidentQuery;
 use oxkeeper_proto::frame;
 use oxkeeper_proto::jute::Writer;
-use oxkeeper_types::{OpCode, Zxid};
+use oxkeeper_types::{ErrorCode, OpCode, SessionId, Zxid};
 
 const BUSY: &[u8] = br#"{"error":"too many incident queries are in progress on this server; try again"}"#;
 
 /// The result of the query at the front of a connection's input.
 pub(super) type PendingQuery = Arc<Mutex<Option<Vec<u8>>>>;
 
+pub(super) fn is_sessionless(port: &ClientPort, request: &ConnectRequest) -> bool {
+    let (session, password) = IncidentQuery::SESSIONLESS;
+    request.session == session && request.password == password && port.core.incidents.service().is_some()
+}
+
 impl Connection {
-    /// `None` if this sync is no query. Otherwise, whether the request is complete.
     #[cold]
-    pub(super) fn take_query(&mut self, port: &ClientPort, request: &Request, out: &mut Vec<u8>) -> Option<bool> {
-        let IncidentQuery(query) = IncidentQuery::parse(request.body)?;
+    pub(super) fn open_sessionless(&mut self, request: &ConnectRequest, out: &mut Vec<u8>) {
+        let (session, password) = IncidentQuery::SESSIONLESS;
+        let (timeout_ms, read_only) = (request.timeout_ms.max(1), request.read_only.map(|_| false));
+        let response = ConnectResponse { protocol_version: 0, timeout_ms, session, password, read_only };
+        frame::append(out, |body| response.write(&mut Writer::new(body)));
+        self.protocol.establish(SessionId::NONE);
+    }
+
+    /// Returns false if the request must wait.
+    #[cold]
+    pub(super) fn take_sessionless(
+        &mut self,
+        port: &ClientPort,
+        request: &Request,
+        out: &mut Vec<u8>,
+    ) -> Result<bool, End> {
+        let refusal = || End::Because("a connection without a session may only send incident queries".into());
+        let action = self.protocol.dispatch(request, &port.serving.options.auth, out);
+        match action.map_err(|error| self.reject(port, &error))? {
+            Action::Authenticated | Action::Responded => Ok(true),
+            Action::Sasl => self.take_sasl(port, request, out),
+            Action::Submit(OpCode::Sync) => self
+                .take_query(port, request, IncidentQuery::parse(request.body).ok_or_else(refusal)?, out)
+                .ok_or_else(refusal),
+            Action::Read(op @ OpCode::Ping) | Action::Submit(op @ OpCode::CloseSession) => {
+                write_status(request.xid, Zxid::ZERO, ErrorCode::Ok, out);
+                if op == OpCode::Ping { Ok(true) } else { Err(End::Quiet) }
+            }
+            Action::Read(_) | Action::Submit(_) => Err(refusal()),
+        }
+    }
+
+    /// `None` if the commands are off. Otherwise, whether the request is complete. The caller must not hold the read lock.
+    #[cold]
+    pub(super) fn take_query(
+        &mut self,
+        port: &ClientPort,
+        request: &Request,
+        IncidentQuery(query): IncidentQuery,
+        out: &mut Vec<u8>,
+    ) -> Option<bool> {
         let incidents = &port.core.incidents;
         let service = incidents.service()?;
         if !self.may_respond_locally() {
@@ -36,9 +83,12 @@ impl Connection {
                 self.query = Some(pending).filter(|_| result.is_none());
                 result
             }
-            None => {
+            None => 'start: {
                 let caller = Caller { session: Some(self.protocol.session()), ids: self.protocol.ids().clone() };
                 let (query, pending) = (String::from_utf8_lossy(query).into_owned(), PendingQuery::default());
+                if let Some(refusal) = service.refusal(&caller, &query) {
+                    break 'start Some(refusal);
+                }
                 let (result, link) = (pending.clone(), self.link.clone());
                 let work = move || {
                     let json = service.respond_to_client(&caller, &query);

@@ -14,6 +14,7 @@ use crate::util::lock::lock;
 use oxkeeper_machine::sync::atomic::Ordering::Relaxed;
 use oxkeeper_machine::sync::{MutexGuard, RwLockReadGuard};
 use oxkeeper_proto::client::ConnectRequest;
+use oxkeeper_proto::extension::command::IncidentQuery;
 use oxkeeper_proto::frame::FourLetterWord;
 use oxkeeper_replica::namespaces::Namespaces;
 use oxkeeper_replica::output::Mode;
@@ -77,15 +78,13 @@ impl Connection {
                 Err(error) => break Err(self.reject(port, &error)),
             };
             let done = match message {
+                Message::Request(request) if !self.has_session() => self.take_sessionless(port, &request, out),
                 // The core closes the connection, or wakes it if the lease is renewed first.
                 Message::Request(_) | Message::Oversized(_) if !has_lease => Ok(false),
                 Message::Request(request) => self.take_request(port, scratch, request, now, &mut reading, out),
                 Message::Oversized(_) if !self.admit(port, scratch) => Ok(false),
-                Message::Oversized(frame) => {
-                    self.refuse_oversized(port, &frame, out);
-                    Ok(true)
-                }
-                Message::Connect(request) => self.take_handshake(port, scratch, request, now).map(|()| true),
+                Message::Oversized(frame) => self.refuse_oversized(port, &frame, out).map(|()| true),
+                Message::Connect(request) => self.take_handshake(port, scratch, request, now, out).map(|()| true),
                 Message::Command { word, mask } => return self.take_command(port, word, mask).map(|()| length),
                 Message::Interrupt => Err(End::Quiet),
             };
@@ -107,7 +106,7 @@ impl Connection {
 
     /// Counts a protocol error and turns it into the reason for closing.
     #[cold]
-    fn reject(&self, port: &ClientPort, error: &ProtocolError) -> End {
+    pub(super) fn reject(&self, port: &ClientPort, error: &ProtocolError) -> End {
         let metrics = &port.metrics.io[self.link.thread];
         match error {
             ProtocolError::MalformedConnect(_) => bump(&metrics.connect_requests, 1),
@@ -130,7 +129,12 @@ impl Connection {
         scratch: &mut Buffers,
         request: ConnectRequest,
         now: Millis,
+        out: &mut Vec<u8>,
     ) -> Result<(), End> {
+        if super::query::is_sessionless(port, &request) {
+            self.open_sessionless(&request, out);
+            return Ok(());
+        }
         let metrics = &port.metrics.io[self.link.thread];
         bump(&metrics.connect_requests, 1);
         super::keeper::warn_of_unsupported_handshake(&request, self.link.peer);
@@ -187,9 +191,12 @@ impl Connection {
             },
             Action::Submit(op) => {
                 if op == OpCode::Sync
-                    && let Some(is_complete) = self.take_query(port, &request, out)
+                    && let Some(query) = IncidentQuery::parse(request.body)
                 {
-                    return Ok(is_complete);
+                    (reading.state, reading.namespaces) = (None, None);
+                    if let Some(is_complete) = self.take_query(port, &request, query, out) {
+                        return Ok(is_complete);
+                    }
                 }
                 if port.serving.options.eager_acl_check && self.may_respond_locally() {
                     if !self.lock_state(port, reading, out)? {

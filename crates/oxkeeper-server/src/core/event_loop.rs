@@ -176,6 +176,7 @@ impl<R: CoreReplica + 'static> EventLoop<R> {
             self.share.queue.rounds.committed_here();
         }
         self.probe.stepped(&self.effects.io, &self.links);
+        self.peers.iter().for_each(|peers| self.probe.record_losses(peers));
         // The disk first: it takes longest.
         self.ask_disk();
         // The disk queue accounts for these bytes from here on.

@@ -39,14 +39,19 @@ impl Access {
 }
 
 pub(super) async fn authorise(app: &Arc<App>, request: &Parts, command: &Guarded) -> Access {
-    let mut ids = vec![auth::ip_id(Caller::of(request).address)];
+    let mut ids = address_ids(app, request);
     Access { result: check(app, request, command, true, &mut ids).await, ids }
 }
 
 /// A member that has not synchronised uses the ACL in its own files. If it has no data, only the super user is admitted.
 pub(super) async fn authorise_without_leader(app: &Arc<App>, request: &Parts, command: &Guarded) -> Access {
-    let mut ids = vec![auth::ip_id(Caller::of(request).address)];
+    let mut ids = address_ids(app, request);
     Access { result: check(app, request, command, false, &mut ids).await, ids }
+}
+
+/// Behind a trusted proxy, the caller has only the forwarded address.
+fn address_ids(app: &App, request: &Parts) -> Vec<Id> {
+    Vec::from_iter(client_address(app, request).map(auth::ip_id))
 }
 
 /// Every refusal that does not depend on the credentials comes first, so that none can confirm a password.

@@ -25,6 +25,8 @@ pub(crate) enum Kind {
     /// It serves again, under a new leader or the same one.
     Election,
     Rejoin,
+    /// This leader has lost a follower or observer that was in sync.
+    FollowerLost,
     Transfer,
     Membership,
     ProcessStall,
@@ -52,11 +54,18 @@ pub(crate) struct Event {
     pub leader: Option<i64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub epoch: Option<i64>,
+    /// The follower or observer that was lost.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub member: Option<i64>,
+    /// The leader was lost because its epoch had no zxids left.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_rollover: bool,
 }
 
 impl Event {
     pub fn now(kind: Kind, text: impl Into<String>) -> Event {
-        Event { time_ms: Clock::wall().0, kind, duration_ms: None, text: text.into(), leader: None, epoch: None }
+        let (duration_ms, leader, epoch, member, is_rollover) = Default::default();
+        Event { time_ms: Clock::wall().0, kind, duration_ms, text: text.into(), leader, epoch, member, is_rollover }
     }
 
     /// An event that ends now.

@@ -5,7 +5,7 @@ use super::oracle::OracleFile;
 use super::role_events::RoleEvents;
 use super::shared::{PeerShared, Stage};
 use super::{history_reader, learner_dial};
-use crate::observability::journal::Kind;
+use crate::observability::journal::{Event, Kind};
 use crate::observability::metrics::{SummaryView, bump};
 use crate::shared::core_queue::CoreEvent;
 use crate::util::clock::Clock;
@@ -210,6 +210,13 @@ impl Peers {
                 );
                 self.skipped_txn_log.log(text, self.clock.monotonic(), |line| tracing::warn!("{line}"));
             }
+        }
+    }
+
+    /// Leaves out learners that are no members: a backup, or a server that a reconfig has removed.
+    pub(crate) fn record_loss(&self, event: Event) {
+        if event.member.is_some_and(|id| self.shared.directory.get().members.contains_key(&ServerId(id))) {
+            self.shared.core.incidents.journal.record(event);
         }
     }
 

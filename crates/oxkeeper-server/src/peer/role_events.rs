@@ -3,6 +3,7 @@
 use super::shared::PeerShared;
 use crate::observability::journal::{Event, Kind};
 use crate::util::lock::lock;
+use oxkeeper_machine::sync::atomic::Ordering::Relaxed;
 use oxkeeper_machine::time::Instant;
 use oxkeeper_types::ensemble::Ensemble;
 use oxkeeper_types::{Epoch, ServerId, Zxid};
@@ -12,7 +13,7 @@ use oxkeeper_zab::{LinkEnd, RoleChange};
 pub(super) struct RoleEvents {
     me: ServerId,
     /// `None` while this server does not serve.
-    leader: Option<ServerId>,
+    leader: Option<(ServerId, Epoch)>,
     stopped_serving: Instant,
     /// Why a link was closed, among the outputs that are being executed.
     pub link_end: Option<LinkEnd>,
@@ -39,13 +40,17 @@ impl RoleEvents {
                 lock(&shared.server.history.member.status).as_ref().map_or(Epoch(0), |status| status.current_epoch),
             ),
             _ => {
-                let Some(leader) = self.leader.take() else { return };
+                let Some((leader, epoch)) = self.leader.take() else { return };
                 self.stopped_serving = Instant::now();
-                let lost = Event::now(Kind::LeaderLost, self.cause(leader));
-                return shared.core.incidents.journal.record(Event { leader: Some(leader.0), ..lost });
+                // ZooKeeper gives up one zxid earlier.
+                let last = Zxid(shared.server.history.synced.load(Relaxed));
+                let is_rollover = last.epoch() == epoch && last.counter() >= u32::MAX - 1;
+                let rollover = || format!("epoch {} used up its zxids, which forces an election (rollover)", epoch.0);
+                let lost = Event::now(Kind::LeaderLost, if is_rollover { rollover() } else { self.cause(leader) });
+                return shared.core.incidents.journal.record(Event { leader: Some(leader.0), is_rollover, ..lost });
             }
         };
-        if self.leader.replace(leader).is_none() {
+        if self.leader.replace((leader, epoch)).is_none() {
             let text = format!("server {} leads epoch {}", leader.0, epoch.0);
             let joined = Event::lasting(Kind::Election, self.stopped_serving.elapsed().as_millis() as i64, text);
             shared.core.incidents.journal.record(Event { leader: Some(leader.0), epoch: Some(epoch.0), ..joined });

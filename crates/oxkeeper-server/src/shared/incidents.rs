@@ -5,11 +5,12 @@ use crate::observability::traffic::Client;
 use crate::shared::connection::handle::ConnectionHandle;
 use crate::shared::server_state::ServerState;
 use crate::util::lock::lock;
+use crate::util::log_text::write_within_line;
 use crate::util::supervisor::Supervisor;
 use oxkeeper_incident::records::ClientRecord;
 use oxkeeper_machine::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use oxkeeper_machine::sync::{Arc, Weak};
-use oxkeeper_replica::auth::{self, user_names};
+use oxkeeper_replica::auth;
 use oxkeeper_replica::options::{AuthOptions, Options};
 use oxkeeper_types::address::socket_text;
 use oxkeeper_types::{Acl, Id, Perms, SessionId};
@@ -23,12 +24,14 @@ const IDENTITY_BYTES_MAX: usize = 256;
 /// The sender of a query.
 #[derive(Clone)]
 pub(crate) struct Caller {
-    /// `None` over HTTP.
+    /// `None` over HTTP, and [`SessionId::NONE`] on a connection without a session.
     pub session: Option<SessionId>,
     pub ids: Arc<[Id]>,
 }
 
 pub(crate) trait QueryService: Send + Sync {
+    /// The JSON for a caller without the rights, who must not occupy a thread. It takes the read lock.
+    fn refusal(&self, caller: &Caller, query: &str) -> Option<Vec<u8>>;
     /// Blocks, and returns JSON.
     fn respond_to_client(&self, caller: &Caller, query: &str) -> Vec<u8>;
     /// Gives a connection whose query has a result another turn.
@@ -82,10 +85,21 @@ pub(crate) fn has_all_permissions(options: &Options, acl: &[Acl], ids: &[Id]) ->
     EACH_PERMISSION.into_iter().all(grants)
 }
 
-/// Such as `digest:ann, sasl:ops`. It leaves out addresses and password hashes.
+/// Whether no ACL can keep these identities from reading, as for the super user.
+pub(crate) fn reads_everything(options: &Options, ids: &[Id]) -> bool {
+    auth::allowed(options, Some(&[Acl::new(Perms(0), Id::anyone())]), Perms::READ, ids)
+}
+
+/// One line such as `digest:ann, sasl:ops`. It leaves out addresses, passwords and their hashes.
 pub(crate) fn identity_text(options: &AuthOptions, ids: &[Id]) -> Option<String> {
-    let named = user_names(options, ids).into_iter().filter(|(scheme, user)| *scheme != "ip" && !user.is_empty());
-    let mut text = Vec::from_iter(named.map(|(scheme, user)| format!("{scheme}:{user}"))).join(", ");
+    let mut text = String::new();
+    for id in ids.iter().filter(|id| id.scheme != "ip") {
+        let user = auth::public_user_name(options, id);
+        if !user.is_empty() {
+            text += &format!("{}{}:", if text.is_empty() { "" } else { ", " }, id.scheme);
+            write_within_line(user, &mut text).expect("writing to a string cannot fail");
+        }
+    }
     shorten(&mut text, IDENTITY_BYTES_MAX);
     Some(text).filter(|text| !text.is_empty())
 }

@@ -11,6 +11,7 @@ use crate::util::lock::lock;
 use crate::util::random;
 use oxkeeper_incident::changes::{self, Access, Files, LIMIT_DEFAULT, LIMIT_MAX, Progress, Request};
 use oxkeeper_incident::records::{ClientRecord, Clients};
+use oxkeeper_incident::time::{Since, time_text};
 use oxkeeper_machine::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use oxkeeper_machine::sync::{Arc, Condvar, Mutex, PoisonError};
 use oxkeeper_machine::time::{Duration, Instant};
@@ -47,7 +48,15 @@ impl Access for Reader<'_> {
     }
 
     fn visible_acl(&self, acl: &[Acl]) -> Vec<Acl> {
-        if self.allows(acl, Perms::ADMIN) { acl.to_vec() } else { auth::masked_acl(acl) }
+        if self.allows(acl, Perms::ADMIN) { acl.to_vec() } else { self.listed_acl(acl) }
+    }
+
+    /// Without hashes even for an administrator of the node: an entry may have existed only for a moment.
+    fn listed_acl(&self, acl: &[Acl]) -> Vec<Acl> {
+        let masked = |id: &Id| Id::new("digest", format!("{}:x", auth::public_user_name(&self.0.auth, id)));
+        let mask =
+            |Acl { perms, id }: &Acl| Acl::new(*perms, if id.scheme == "digest" { masked(id) } else { id.clone() });
+        acl.iter().map(mask).collect()
     }
 }
 
@@ -81,7 +90,10 @@ impl Service {
             let export = changes::export(files, &request, before, reader, EXPORT_BYTES_MAX);
             let export = export.map_err(|why| Error(ErrorKind::NotFound, why))?;
             let notes = Notes { texts: export.notes, is_partial: export.is_partial };
-            Ok((json!({ "rows": [], "export": String::from_utf8_lossy(&export.document) }), notes))
+            // The macro would copy the document.
+            let mut fields = json!({ "rows": [] });
+            fields["export"] = String::from_utf8(export.document).expect("JSON is UTF-8").into();
+            Ok((fields, notes))
         })
     }
 
@@ -97,7 +109,11 @@ impl Service {
                     ", and it does not exist now; check the path, or try another member or a backup archive"
                 }
             };
-            notes.add(format!("no change of {path}{below} was found in that period{absent}"));
+            let period = match request.since {
+                Some(Since::Time(time)) => format!("since {}", time_text(time)),
+                _ => "in that period".to_owned(),
+            };
+            notes.add(format!("no change of {path}{below} was found {period}{absent}"));
         }
         let (sessions, mut clients) = (found.sessions(), Clients::default());
         if !sessions.is_empty() {

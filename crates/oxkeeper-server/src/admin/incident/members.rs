@@ -24,6 +24,7 @@ pub(crate) enum Query {
     /// The URL of the web console, or an empty string.
     Console,
     Events,
+    Status,
     /// With the growth of the subtrees below a path, to a depth.
     Traffic {
         growth: Option<(String, usize)>,
@@ -51,7 +52,7 @@ pub(crate) enum Response {
 impl Query {
     fn four_letter_word(&self) -> Option<&'static str> {
         match self {
-            Query::Srvr => Some("srvr"),
+            Query::Srvr | Query::Status => Some("srvr"),
             Query::Dirs => Some("dirs"),
             Query::Connections { .. } => Some("cons"),
             _ => None,
@@ -67,6 +68,7 @@ impl Service {
             Query::Dirs => word(FourLetterWord::Dirs),
             Query::Console => self.console_url().unwrap_or_default().into(),
             Query::Events => json!(self.journal().events()),
+            Query::Status => self.local_status(),
             Query::Traffic { growth } => json!(self.local_traffic(growth.as_ref())),
             Query::Connections { sessions } => json!(self.local_connections(sessions.as_ref())),
             Query::Clients { sessions } => json!(self.local_clients(sessions)),

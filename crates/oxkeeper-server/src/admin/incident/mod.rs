@@ -1,4 +1,4 @@
-//! The incident commands: `top clients`, `top paths`, `sessions`, `session`, `owner`, `kill-session`, `changes` and `events`.
+//! The incident commands: `top clients`, `top paths`, `sessions`, `session`, `owner`, `kill-session`, `changes`, `events` and `status`.
 //!
 //! The client port, the AdminServer and the console all pass a name and URL-encoded parameters to [`Service::run`]. It checks
 //! the caller's rights, queries every member, and combines the responses. The result is a JSON object with `rows`, `notes` and
@@ -9,10 +9,15 @@ mod events;
 pub(crate) mod four_letter_client;
 mod growth;
 pub(crate) mod members;
+mod owner;
 mod parameters;
 mod recorder;
 mod sessions;
+mod status;
+mod timeline;
 mod top;
+
+pub use events::stored_events;
 
 use super::ServerInfo;
 use super::report::Reporter;
@@ -21,14 +26,14 @@ use crate::observability::journal::Journal;
 use crate::peer::shared::PeerShared;
 use crate::shared::connection::handle::ConnectionHandle;
 use crate::shared::history::StorageContext;
-use crate::shared::incidents::{Caller, QueryService, has_all_permissions};
+use crate::shared::incidents::{Caller, QueryService, has_all_permissions, reads_everything};
 use crate::shared::server_state::ServerState;
 use oxkeeper_machine::sync::{Arc, Mutex, RwLockReadGuard, Weak};
 use oxkeeper_replica::output::Mode;
 use oxkeeper_replica::{State, auth};
 use oxkeeper_storage::Disk;
 use oxkeeper_tree::{Node, Tree};
-use oxkeeper_types::{Perms, Zxid};
+use oxkeeper_types::{Perms, SessionId, Zxid};
 use parameters::Parameters;
 use serde_json::{Value, json};
 use std::sync::OnceLock;
@@ -114,17 +119,13 @@ impl Service {
 
     /// Runs a command. It blocks for a few seconds at most.
     pub fn run(&self, caller: &Caller, name: &str, query: &str) -> Result {
-        if !self.is_enabled() {
-            return Err(Error(ErrorKind::Unavailable, "disabled by incidentCommands=false".into()));
-        }
+        self.check(caller, name, query)?;
         let mut parameters = Parameters::new(query);
-        // It checks the rights itself, because it audits a refusal too.
         if name == "kill_session" {
             return self.kill_session(caller, parameters);
         }
-        self.authorise(caller)?;
         let mut notes = Notes::default();
-        if !self.has_leader() && name != "events" {
+        if !self.has_leader() && !works_without_quorum(name) {
             notes.lack(format!("server {} has no leader, so its data may be out of date", self.own_id()));
         }
         let command = match name {
@@ -134,6 +135,7 @@ impl Service {
             "session" => Service::session,
             "owner" => Service::owner,
             "events" => Service::events,
+            "status" => Service::status,
             "changes" => Service::changes,
             "export_before" => Service::export_before,
             _ => {
@@ -147,17 +149,43 @@ impl Service {
         Ok(notes.attach(fields))
     }
 
-    fn authorise(&self, caller: &Caller) -> Result<()> {
+    /// Whether the caller may run this command. It does not block, and it audits a refused `kill-session`.
+    pub fn check(&self, caller: &Caller, name: &str, query: &str) -> Result<()> {
+        if !self.is_enabled() {
+            return Err(Error(ErrorKind::Unavailable, "disabled by incidentCommands=false".into()));
+        }
+        self.authorise(caller, name).inspect_err(|_| {
+            if name == "kill_session" {
+                self.audit_kill(caller, Parameters::new(query).session().ok(), false);
+            }
+        })
+    }
+
+    fn authorise(&self, caller: &Caller, name: &str) -> Result<()> {
         let server = self.server();
         // Read the flag first: it is set after the tree is synchronised. Before that the ACL may be empty or outdated.
-        let state = server.mode.has_synchronised().then(|| server.handover.read());
-        let root = state
-            .as_ref()
-            .filter(|state| state.tree.last_processed() != Zxid::NONE)
-            .and_then(|state| state.tree.node("/"));
-        let unknown =
-            "this server cannot check the ACL of / until it has synchronised with a leader; query another member";
-        let root = root.ok_or_else(|| Error(ErrorKind::Unavailable, unknown.into()))?;
+        let is_current = server.mode.has_synchronised();
+        if !works_without_quorum(name) {
+            if caller.session == Some(SessionId::NONE) {
+                return Err(Error(ErrorKind::Invalid, "only `events` and `status` work without a session".into()));
+            } else if !is_current {
+                let why = "this server cannot check the ACL of / until it has synchronised with a leader; query another member";
+                return Err(Error(ErrorKind::Unavailable, why.into()));
+            }
+        }
+        let state = server.handover.read();
+        // The open ACL of an emptied or degraded member proves nothing.
+        let oldest = if is_current { Zxid::ZERO } else { Zxid(1) };
+        let Some(root) = state.tree.node("/").filter(|_| state.tree.last_processed() >= oldest) else {
+            let why = "this server has no data to check the ACL of / against, so it admits only the super user; query \
+                       another member, or run `oxkeeper events ZOO_CFG` on its host";
+            let is_super = reads_everything(&server.options, &caller.ids);
+            return if is_super && works_without_quorum(name) {
+                Ok(())
+            } else {
+                Err(Error(ErrorKind::Forbidden, why.into()))
+            };
+        };
         if has_all_permissions(&server.options, root.acl(), &caller.ids) {
             return Ok(());
         }
@@ -203,26 +231,45 @@ impl Service {
         auth::allowed(&self.server().options, Some(node.acl()), perms, &caller.ids)
     }
 
-    /// The length of the longest prefix of `path` that a recursive listing would show the caller. The path need not exist.
-    fn visible_length(&self, caller: &Caller, tree: &Tree, path: &str) -> usize {
+    /// The length of the longest prefix of `path` that the caller may see. The path was in use at `since_ms` or later.
+    ///
+    /// The ACL of a missing node is unknown, so the names below it stay hidden. Its own name is shown only if its parent has
+    /// existed all that time: the caller may have recreated a protected parent.
+    fn visible_length(&self, caller: &Caller, tree: &Tree, path: &str, since_ms: i64) -> usize {
+        if reads_everything(&self.server().options, &caller.ids) {
+            return path.len();
+        }
         let (mut parent, mut length) = (tree.node("/"), 0);
         for name in path.split('/').skip(1) {
-            match parent {
-                Some(node) if self.may(caller, Perms::READ, node) => parent = node.child(name),
-                Some(_) => return length.max(1),
-                None => break,
+            let Some(node) = parent.filter(|node| self.may(caller, Perms::READ, *node)) else { break };
+            parent = node.child(name);
+            if parent.is_none() && node.stat().ctime >= since_ms {
+                break;
             }
             length += 1 + name.len();
         }
-        path.len()
+        length.max(1).min(path.len())
     }
 }
 
+/// The commands that explain a lost quorum. They accept the ACL of `/` in the member's own files.
+pub(crate) fn works_without_quorum(name: &str) -> bool {
+    matches!(name, "events" | "status")
+}
+
+fn to_bytes(result: Result) -> Vec<u8> {
+    result.unwrap_or_else(|Error(_, text)| json!({ "error": text })).to_string().into_bytes()
+}
+
 impl QueryService for Service {
+    fn refusal(&self, caller: &Caller, query: &str) -> Option<Vec<u8>> {
+        let (name, parameters) = query.split_once('?').unwrap_or((query, ""));
+        self.check(caller, name, parameters).err().map(|error| to_bytes(Err(error)))
+    }
+
     fn respond_to_client(&self, caller: &Caller, query: &str) -> Vec<u8> {
         let (name, parameters) = query.split_once('?').unwrap_or((query, ""));
-        let response = self.run(caller, name, parameters).unwrap_or_else(|Error(_, text)| json!({ "error": text }));
-        response.to_string().into_bytes()
+        to_bytes(self.run(caller, name, parameters))
     }
 
     fn wake(&self, link: &ConnectionHandle) {

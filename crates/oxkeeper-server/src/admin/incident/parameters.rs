@@ -54,7 +54,9 @@ impl Parameters {
     }
 
     pub fn since(&mut self) -> Result<Option<Since>> {
-        self.text("since").map(|text| Since::parse(&text).map_err(|why| invalid("since", &text, why))).transpose()
+        let zone = self.text("zone");
+        let parse = |text: String| Since::parse_in(&text, zone.as_deref()).map_err(|why| invalid("since", &text, why));
+        self.text("since").map(parse).transpose()
     }
 
     pub fn zxid(&mut self, name: &str) -> Result<Zxid> {

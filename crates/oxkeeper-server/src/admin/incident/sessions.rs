@@ -1,4 +1,4 @@
-//! `sessions`, `session`, `owner` and `kill-session`: the replicated sessions, joined with every member's connections.
+//! `sessions`, `session` and `kill-session`: the replicated sessions, joined with every member's connections.
 
 use super::members::{Query, Response};
 use super::parameters::Parameters;
@@ -14,7 +14,7 @@ use oxkeeper_machine::sync::atomic::Ordering::Relaxed;
 use oxkeeper_machine::time::{Duration, Instant};
 use oxkeeper_replica::Event;
 use oxkeeper_tree::{ListCursor, Tree, View, ViewNode};
-use oxkeeper_types::{Perms, ServerId, SessionId, path};
+use oxkeeper_types::{Perms, ServerId, SessionId};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use std::cmp::Reverse;
@@ -26,8 +26,6 @@ const PATHS_MAX: usize = 200;
 const KILL_TIMEOUT: Duration = Duration::from_secs(4);
 const KILL_RETRY: Duration = Duration::from_secs(1);
 const KILL_POLL: Duration = Duration::from_millis(5);
-/// In the names of read locks, by Curator and kazoo.
-const READ_LOCK_MARKS: [&str; 2] = ["__READ__", "__rlock__"];
 
 #[derive(Default, Serialize, Deserialize)]
 pub(super) struct Connections {
@@ -50,7 +48,7 @@ struct Connection {
 }
 
 #[derive(Default)]
-struct Session {
+pub(super) struct Session {
     /// `None` for a local session.
     global_timeout_ms: Option<i64>,
     ephemerals: u64,
@@ -81,7 +79,7 @@ impl Session {
         self.connection.as_ref().map(|(_, open)| open)
     }
 
-    fn to_json(&self, id: i64) -> Value {
+    pub fn to_json(&self, id: i64) -> Value {
         let open = self.open();
         json!({
             "session": SessionId(id).to_string(),
@@ -134,7 +132,7 @@ impl Service {
     }
 
     /// All open sessions, or the `wanted` ones whether or not they are open.
-    fn gather(&self, wanted: Option<BTreeSet<i64>>, notes: &mut Notes) -> BTreeMap<i64, Session> {
+    pub(super) fn gather(&self, wanted: Option<BTreeSet<i64>>, notes: &mut Notes) -> BTreeMap<i64, Session> {
         let mut sessions = BTreeMap::from_iter(wanted.iter().flatten().map(|id| (*id, Session::default())));
         let is_listing = wanted.is_none();
         for (server, Connections { open, records }) in
@@ -218,10 +216,11 @@ impl Service {
     }
 
     fn describe(&self, caller: &Caller, id: SessionId, session: &Session) -> Value {
+        let since_ms = session.open().and_then(|open| open.connected_ms).unwrap_or(0);
         let visible = |paths: Vec<String>| {
             let mut shown = BTreeSet::new();
             self.for_each(paths, |tree, path| {
-                shown.extend((self.visible_length(caller, tree, &path) == path.len()).then_some(path))
+                shown.extend((self.visible_length(caller, tree, &path, since_ms) == path.len()).then_some(path))
             });
             json!(shown)
         };
@@ -243,7 +242,7 @@ impl Service {
     }
 
     /// Visits a list of nodes as it was at one time.
-    fn visit_list(
+    pub(super) fn visit_list(
         &self,
         list: impl FnOnce(&Tree) -> Result<ListCursor>,
         mut visit: impl FnMut(View, ViewNode),
@@ -262,73 +261,20 @@ impl Service {
         Ok(())
     }
 
-    /// An ephemeral node's owner, or the owners of a node's ephemeral children in order of creation.
-    pub(super) fn owner(&self, caller: &Caller, parameters: &mut Parameters, notes: &mut Notes) -> Result {
-        let (top, limit) = (parameters.path(None)?, parameters.number("limit", 100, 1..=10_000)?);
-        parameters.finish()?;
-        let (mut own, mut contenders, mut total) = (None, BTreeMap::new(), 0);
-        let children = |tree: &Tree| {
-            let missing =
-                || Error(ErrorKind::NotFound, format!("{top} does not exist; `changes` shows whether it did"));
-            let node = tree.node(&top).ok_or_else(missing)?;
-            if !self.may(caller, Perms::READ, node) {
-                return Err(Error(ErrorKind::Forbidden, format!("you lack READ permission on {top}")));
-            }
-            own = Some(node.stat()).filter(|stat| stat.ephemeral_owner != 0);
-            Ok(tree.current_view().node(&top).ok_or_else(missing)?.children())
-        };
-        self.visit_list(children, |_, child| {
-            let stat = child.stat();
-            if stat.ephemeral_owner != 0 {
-                total += 1;
-                contenders.insert((stat.czxid, path::join(&top, child.name())), stat);
-                if contenders.len() > limit {
-                    contenders.pop_last();
-                }
-            }
-        })?;
-        contenders.extend(own.map(|stat| ((stat.czxid, top.clone()), stat)));
-        if contenders.is_empty() {
-            notes.add(format!("no session holds {top}: it is not ephemeral, and has no ephemeral children"));
-            return Ok(json!({ "rows": [] }));
-        } else if total > limit {
-            notes.add(format!("showing the first {limit} of {total} contenders"));
-        }
-        let sessions = self.gather(Some(contenders.values().map(|stat| stat.ephemeral_owner).collect()), notes);
-        let is_reader = |node: &str| READ_LOCK_MARKS.iter().any(|mark| path::name(node).contains(mark));
-        let is_sequential = |node: &str| node.bytes().rev().take_while(u8::is_ascii_digit).count() >= 10;
-        // Without sequence numbers the nodes form no queue, as in a group's membership.
-        let holders = match contenders.keys().all(|(_, node)| is_sequential(node)) {
-            true => contenders.keys().take_while(|(_, node)| is_reader(node)).count().max(1),
-            false => contenders.len(),
-        };
-        let rows = contenders.iter().enumerate().map(|(at, ((_, node), stat))| {
-            let session = sessions[&stat.ephemeral_owner].to_json(stat.ephemeral_owner);
-            // One node does not show its place in a queue.
-            let state = if own.is_some() {
-                "owner"
-            } else if at < holders {
-                "holder"
-            } else {
-                "waiting"
-            };
-            let mut row = json!({ "state": state, "path": node, "created_ms": stat.ctime });
-            ["session", "server", "address", "identity"].into_iter().for_each(|key| row[key] = session[key].clone());
-            row
-        });
-        Ok(json!({ "rows": rows.collect::<Value>() }))
-    }
-
     pub(super) fn kill_session(&self, caller: &Caller, mut parameters: Parameters) -> Result {
         let id = parameters.session().and_then(|id| parameters.finish().map(|()| id));
         let target = id.as_ref().ok().copied();
-        let result = self.authorise(caller).and_then(|()| self.kill(caller, id?));
+        let result = id.and_then(|id| self.kill(caller, id));
+        self.audit_kill(caller, target, result.is_ok());
+        result
+    }
+
+    pub(super) fn audit_kill(&self, caller: &Caller, target: Option<SessionId>, succeeded: bool) {
         if let Some(audit) = &self.audit {
             let (session, auth, operation) =
                 (caller.session, caller.ids.clone(), AdminOperation::KillSession { target });
-            audit.put_admin(Clock::wall(), AdminRequest { session, auth, operation, succeeded: result.is_ok() });
+            audit.put_admin(Clock::wall(), AdminRequest { session, auth, operation, succeeded });
         }
-        result
     }
 
     fn kill(&self, caller: &Caller, id: SessionId) -> Result {
@@ -382,7 +328,7 @@ impl Service {
         let mut denied = None;
         self.for_each(parents, |tree, parent| {
             if tree.node(&parent).is_some_and(|node| !self.may(caller, Perms::DELETE, node)) {
-                denied = Some(parent[..self.visible_length(caller, tree, &parent)].to_owned());
+                denied = Some(parent[..self.visible_length(caller, tree, &parent, 0)].to_owned());
             }
         });
         let refusal =

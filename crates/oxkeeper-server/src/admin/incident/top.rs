@@ -5,7 +5,9 @@ use super::members::Query;
 use super::parameters::Parameters;
 use super::{Notes, Result, Service};
 use crate::shared::incidents::{Caller, address_text};
+use crate::util::clock::Clock;
 use oxkeeper_incident::changes::is_within;
+use oxkeeper_tree::Tree;
 use oxkeeper_types::{Perms, SessionId};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -131,8 +133,9 @@ impl Service {
     fn traffic(&self, caller: &Caller, growth: Option<(String, usize)>, notes: &mut Notes) -> BTreeMap<i64, Traffic> {
         let mut members: BTreeMap<i64, Traffic> =
             self.query_all(&Query::Traffic { growth }, (notes, "requests"), |_| None);
+        let since_ms = millis_ago(window_seconds(&members) as u64);
         let cells = members.values_mut().flat_map(|traffic| &mut traffic.cells);
-        self.for_each(cells, |tree, cell| cell.path.truncate(self.visible_length(caller, tree, &cell.path)));
+        self.for_each(cells, |tree, cell| cell.path.truncate(self.visible_length(caller, tree, &cell.path, since_ms)));
         members
     }
 
@@ -167,7 +170,9 @@ impl Service {
             row["address"] =
                 busiest.map(|cell| address_text(cell.address)).or(host.map(|host| host.to_string())).into();
             row["identity"] = busiest.and_then(|cell| cell.identity.as_deref()).or(*identity).into();
-            (row["servers"], row["top_path"]) = (json!(servers), top_path(cells, sort).into());
+            let path = top_path(cells, sort);
+            (row["servers"], row["top_path"]) = (json!(servers), path.into());
+            row["node"] = path.map(|path| nearest_node(&self.state().tree, path)).into();
             row
         });
         Ok(json!({ "rows": rows.collect::<Value>(), "window_seconds": window_seconds(&members) }))
@@ -191,8 +196,9 @@ impl Service {
         }
         let grown =
             growth.iter().flat_map(|growth| &growth.subtrees).filter(|(path, _)| *path != "/" && is_within(path, &top));
+        let since_ms = millis_ago(growth.map_or(0, |growth| growth.seconds));
         self.for_each(grown, |tree, (path, (change, is_estimate))| {
-            if *change != Size::default() && self.visible_length(caller, tree, path) == path.len() {
+            if *change != Size::default() && self.visible_length(caller, tree, path, since_ms) == path.len() {
                 let group = groups.entry(path).or_default();
                 (group.growth, group.is_estimate) = (*change, *is_estimate);
             }
@@ -203,6 +209,7 @@ impl Service {
             let hosts = heaviest(group.cells.iter().map(|cell| (cell.address.ip(), cell.rates.by(sort))));
             let mut row = Rates { is_estimate: group.rates.is_estimate || group.is_estimate, ..group.rates }.to_json();
             (row["path"], row["top_client"]) = (path.into(), hosts.first().map(|(host, _)| host.to_string()).into());
+            row["node"] = nearest_node(tree, path).into();
             (row["nodes"], row["data_bytes"]) =
                 (size.map(|size| size.nodes).into(), size.map(|size| size.bytes).into());
             let grown = growth.filter(|growth| path != "/" && growth.subtrees.contains_key(path)).map(|_| group.growth);
@@ -254,6 +261,17 @@ fn rank_subtrees<'a>(groups: BTreeMap<&'a str, Subtree<'a>>, top: &str, sort: &s
         if sort == "growth" { growth.then(rate) } else { rate.then(growth) }
     });
     ranked
+}
+
+/// Errs on the early side, because periods are rounded to seconds.
+fn millis_ago(seconds: u64) -> i64 {
+    Clock::wall().0 - (seconds as i64 + 1) * 1000
+}
+
+/// The node itself, or for a sequential prefix or a deleted node, its nearest ancestor that exists.
+fn nearest_node<'a>(tree: &Tree, path: &'a str) -> &'a str {
+    let mut candidates = std::iter::successors(Some(path), |path| oxkeeper_types::path::parent(path));
+    candidates.find(|path| !path.is_empty() && tree.contains(path)).unwrap_or("/")
 }
 
 fn window_seconds(members: &BTreeMap<i64, Traffic>) -> f64 {

@@ -155,9 +155,11 @@ impl Protocol {
         matches!(self.phase, Phase::Fresh | Phase::Established)
     }
 
-    /// Since when the server has been waiting for the client to send its handshake or to read the final output.
+    /// Since when the server has been waiting for the client to send its handshake or to read the final output. A connection
+    /// that was established without a session gets no more time than that.
     pub fn waiting_since(&self) -> Option<Millis> {
-        matches!(self.phase, Phase::Fresh | Phase::Closing).then_some(self.since)
+        let is_sessionless = self.phase == Phase::Established && self.session == SessionId::NONE;
+        (is_sessionless || matches!(self.phase, Phase::Fresh | Phase::Closing)).then_some(self.since)
     }
 
     /// When the connection was opened, if it has a session but not the authentication that the server enforces.

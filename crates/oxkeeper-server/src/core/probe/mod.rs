@@ -136,6 +136,11 @@ impl Probe {
         pipeline.apply_ms.add_shared(took, count);
     }
 
+    /// Records the learners that this leader has lost.
+    pub fn record_losses(&mut self, peers: &Peers) {
+        self.quorum.losses.drain(..).for_each(|event| peers.record_loss(event));
+    }
+
     /// Makes the per-learner values available to a scrape.
     pub fn publish(&self, peers: &Peers) {
         let learners = self.quorum.learners(self.round.micros, |link| peers.send_queue_metrics(link));

@@ -1,13 +1,14 @@
 //! Measures role changes, synchronisation and follower lag from the packets that the core exchanges.
 
 use super::timeline::{Batch, Timeline};
+use crate::observability::journal::{Event, Kind};
 use crate::observability::metrics::groups::{LearnerView, QuorumMetrics};
 use crate::observability::metrics::{Metrics, Summary, SummaryView, bump};
 use crate::util::clock::millis_between;
 use oxkeeper_proto::quorum::{Packet, Revalidate};
 use oxkeeper_replica::output::PeerOutput;
-use oxkeeper_types::OpCode;
-use oxkeeper_zab::{Input, LinkId, RoleChange};
+use oxkeeper_types::{Epoch, OpCode};
+use oxkeeper_zab::{Input, LinkEnd, LinkId, RoleChange};
 use std::collections::BTreeMap;
 
 #[derive(Clone, Copy, PartialEq, Default)]
@@ -36,13 +37,17 @@ pub(super) struct Quorum {
     awaits_epoch: bool,
     unavailable_since: Option<u64>,
     syncing_since: Option<u64>,
+    /// While this server leads.
+    epoch: Option<Epoch>,
+    /// For the journal.
+    pub losses: Vec<Event>,
 }
 
 impl Quorum {
     pub fn input(&mut self, input: &Input, now: u64) {
         match input {
             Input::LearnerConnected { link } => drop(self.learners.insert(*link, Learner::default())),
-            Input::LinkClosed { link } => drop(self.learners.remove(link)),
+            Input::LinkClosed { link } => self.lose(*link, "its connection closed"),
             Input::Packet { packet: Packet::LeaderInfo { .. }, .. } => self.syncing_since = Some(now),
             Input::Packet { link, packet } => {
                 if let Some(learner) = self.learners.get_mut(link) {
@@ -70,9 +75,20 @@ impl Quorum {
     pub fn output(&mut self, metrics: &Metrics, output: &PeerOutput, now: u64) {
         match output {
             PeerOutput::Send { link, packet } => self.sent(metrics, *link, packet),
+            PeerOutput::CloseLink { link, why: LinkEnd::Silent } => self.lose(*link, "it stopped responding"),
+            PeerOutput::CloseLink { link, why: LinkEnd::Misbehaved(_) } => self.lose(*link, "it violated the protocol"),
             PeerOutput::CloseLink { link, .. } => drop(self.learners.remove(link)),
             PeerOutput::Role { role, .. } => self.enter(&metrics.quorum, *role, now),
             _ => {}
+        }
+    }
+
+    fn lose(&mut self, link: LinkId, cause: &str) {
+        let learner = self.learners.remove(&link).filter(|learner| learner.progress == Progress::Synced);
+        if let Some((learner, epoch)) = learner.zip(self.epoch) {
+            let role = if learner.is_follower { "follower" } else { "observer" };
+            let lost = Event::now(Kind::FollowerLost, format!("lost {role} {}: {cause}", learner.server));
+            self.losses.push(Event { member: Some(learner.server), epoch: Some(epoch.0), ..lost });
         }
     }
 
@@ -107,6 +123,7 @@ impl Quorum {
 
     fn enter(&mut self, metrics: &QuorumMetrics, role: RoleChange, now: u64) {
         self.awaits_epoch = role == RoleChange::Preparing { epoch: None };
+        self.epoch = if let RoleChange::Leading { epoch } = role { Some(epoch) } else { None };
         let of_role = match role {
             RoleChange::Leading { .. } => (&metrics.leader_unavailable_ms, self.unavailable_since),
             RoleChange::Following { serving: true, .. } => (&metrics.follower_sync_ms, self.syncing_since.take()),

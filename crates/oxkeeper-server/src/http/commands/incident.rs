@@ -1,6 +1,6 @@
 //! The incident commands over HTTP. The console calls them too.
 
-use crate::admin::incident::{Error, ErrorKind};
+use crate::admin::incident::{Error, ErrorKind, works_without_quorum};
 use crate::http::App;
 use crate::http::auth::{self, Guarded};
 use crate::http::response::{Failure, success};
@@ -16,7 +16,11 @@ use tokio::sync::oneshot;
 
 pub(super) async fn run(app: &Arc<App>, name: &'static str, request: Request) -> Result<Response, Failure> {
     let (request, _) = request.into_parts();
-    let access = auth::authorise(app, &request, &Guarded { name, enabled: true }).await;
+    let command = Guarded { name, enabled: true };
+    let access = match works_without_quorum(name) {
+        true => auth::authorise_without_leader(app, &request, &command).await,
+        false => auth::authorise(app, &request, &command).await,
+    };
     if access.result.is_err() && name == "kill_session" {
         access.audit(app, AdminOperation::KillSession { target: None }, false);
     }
@@ -30,21 +34,25 @@ pub(super) async fn run(app: &Arc<App>, name: &'static str, request: Request) ->
 }
 
 /// Runs on a query thread, because a silent member would keep an HTTP worker for seconds.
-pub(in crate::http) async fn call(app: &App, ids: &[Id], name: &str, query: &str) -> Result<Value, Failure> {
-    let (service, caller) = (app.backend.incidents.clone(), Caller { session: None, ids: ids.into() });
-    let (name, query, (sender, result)) = (name.to_owned(), query.to_owned(), oneshot::channel());
-    let reporter = &app.backend.reporter;
-    let work = move || drop(sender.send(service.run(&caller, &name, &query)));
+pub(in crate::http) async fn call(app: &Arc<App>, ids: &[Id], name: &str, query: &str) -> Result<Value, Failure> {
+    let request = Arc::new((Caller { session: None, ids: ids.into() }, name.to_owned(), query.to_owned()));
+    let checked = request.clone();
+    app.on_worker(move |app| app.backend.incidents.check(&checked.0, &checked.1, &checked.2)).await.map_err(failure)?;
+    let (service, reporter, (sender, result)) =
+        (app.backend.incidents.clone(), &app.backend.reporter, oneshot::channel());
+    let work = move || drop(sender.send(service.run(&request.0, &request.1, &request.2)));
     reporter.core.incidents.http_queries.spawn(&reporter.core.supervisor, work);
     let busy =
         || Error(ErrorKind::Unavailable, "too many incident queries are in progress on this server; try again".into());
-    result.await.unwrap_or_else(|_| Err(busy())).map_err(|Error(kind, text)| {
-        let status = match kind {
-            ErrorKind::Invalid => StatusCode::BAD_REQUEST,
-            ErrorKind::Forbidden => StatusCode::FORBIDDEN,
-            ErrorKind::NotFound => StatusCode::NOT_FOUND,
-            ErrorKind::Unavailable => StatusCode::SERVICE_UNAVAILABLE,
-        };
-        Failure::new(status, text)
-    })
+    result.await.unwrap_or_else(|_| Err(busy())).map_err(failure)
+}
+
+fn failure(Error(kind, text): Error) -> Failure {
+    let status = match kind {
+        ErrorKind::Invalid => StatusCode::BAD_REQUEST,
+        ErrorKind::Forbidden => StatusCode::FORBIDDEN,
+        ErrorKind::NotFound => StatusCode::NOT_FOUND,
+        ErrorKind::Unavailable => StatusCode::SERVICE_UNAVAILABLE,
+    };
+    Failure::new(status, text)
 }

@@ -67,6 +67,7 @@ const COMMANDS: &[(&[&str], Action)] = &[
     (&["snapshot", "snap"], Snapshot),
     (&["stat_reset", "srst"], Serving(server::reset)),
     (&["stats", "stat"], Serving(clients::stats)),
+    (&["status"], Incident),
     (&["system_properties", "sysp"], Always(server::system_properties)),
     (&["top_clients"], Incident),
     (&["top_paths"], Incident),

@@ -32,6 +32,7 @@ const FILES: &[(&str, &str)] = embed![
     "node.js",
     "router.js",
     "search.js",
+    "rankings.js",
     "sessions.js",
     "style.css",
     "subtree.js",

@@ -1,0 +1,67 @@
+//! `status`: whether each member serves, and why not. The shell adds it to what the servers of its connect string report.
+
+use super::members::{Query, Response};
+use super::parameters::Parameters;
+use super::{Notes, Result, Service};
+use crate::admin::text::mode_name;
+use crate::shared::incidents::Caller;
+use crate::shared::server_state::NotServing;
+use oxkeeper_replica::output::Mode;
+use oxkeeper_types::ServerId;
+use serde_json::{Value, json};
+
+impl Service {
+    pub(super) fn local_status(&self) -> Value {
+        let status = self.reporter.status();
+        let problem = match self.server().admission() {
+            Ok(()) if status.mode == Mode::ReadOnly => Some("has no quorum, and serves only reads".to_owned()),
+            Ok(()) | Err(NotServing::DedicatedLeader) => None,
+            Err(NotServing::NoLeader) => Some("is running, but has no leader".to_owned()),
+            Err(why) => {
+                Some(why.to_string().replacen("this server ", "", 1).replacen("this server's", "is excluded: its", 1))
+            }
+        };
+        json!({
+            "mode": mode_name(status.mode),
+            "zxid": status.zxid.to_string(),
+            "problem": problem,
+            "enforce_quota": self.server().options.enforce_quota,
+        })
+    }
+
+    pub(super) fn status(&self, _: &Caller, parameters: &mut Parameters, _: &mut Notes) -> Result {
+        parameters.finish()?;
+        let mut responses = self.query_others(&Query::Status, || {});
+        responses.insert(ServerId(self.own_id()), Response::Json(self.local_status()));
+        let row = |(member, response): (ServerId, Response)| {
+            let mut row = match response {
+                Response::Json(status) if status.is_object() => status,
+                // Release 0.1.1 knows only the older query.
+                Response::Unsupported(None) => from_srvr(self.query_member(member, &Query::Srvr)),
+                response => from_srvr(response),
+            };
+            row["server"] = member.0.into();
+            row
+        };
+        Ok(json!({ "rows": responses.into_iter().map(row).collect::<Value>() }))
+    }
+}
+
+fn from_srvr(response: Response) -> Value {
+    let problem = |text: &str| json!({ "problem": text });
+    let text = match response {
+        Response::Json(Value::String(text)) | Response::Unsupported(Some(Ok(text))) => text,
+        Response::Unsupported(Some(Err(error))) => {
+            return problem(&format!("is unreachable on its client port ({error})"));
+        }
+        Response::Unreachable(error) => return problem(&format!("is unreachable on its election port ({error})")),
+        Response::Json(_) | Response::Unsupported(None) => String::new(),
+    };
+    let field = |name: &str| text.lines().find_map(|line| line.strip_prefix(name));
+    match field("Mode: ") {
+        Some("read-only") => problem("has no quorum, and serves only reads"),
+        Some(mode) => json!({ "mode": mode, "zxid": field("Zxid: "), "problem": null }),
+        None if text.contains("not currently serving") => problem("is running, but not serving"),
+        None => problem("is running, but does not report its state"),
+    }
+}
