@@ -1,4 +1,4 @@
-//! What can go wrong in a call, in words that say what to do about it.
+//! Client errors. Their messages include the next step.
 
 use oxkeeper_proto::jute::DecodeError;
 use oxkeeper_types::path::PathError;
@@ -94,7 +94,7 @@ impl ClientError {
         match self {
             ClientError::ConnectionLost { .. } | ClientError::Malformed { .. } => true,
             ClientError::Timeout { sent, .. } => *sent,
-            // Writes that were on their way when the session ended, or the client was closed, are among these.
+            // These also fail the writes that were in flight when the session ended or the client was closed.
             ClientError::SessionExpired { .. } | ClientError::Closed | ClientError::AuthFailed { .. } => true,
             // The server lost track of its own write.
             ClientError::Server { code, .. } => *code == ErrorCode::OperationTimeout.number(),

@@ -1,4 +1,4 @@
-//! Connections under TLS, for both clients: the async one takes a [`Tls`] as its transport, the blocking one as its connector.
+//! TLS connections. The async client takes a [`Tls`] as its transport, and the blocking client as its connector.
 
 use crate::blocking::{Connector, TcpConnector, Wire, connect_tcp};
 use crate::client::{Connecting, Connection, Resolving, Tcp, Transport};

@@ -12,10 +12,10 @@ use std::process::ExitCode;
 use tokio::sync::mpsc::{Receiver, Sender, channel};
 use tokio::task::JoinSet;
 
-/// Programs that live by the same configuration.
+/// The applications that share the configuration.
 const APPLICATIONS: [&str; 3] = ["web", "worker", "mailer"];
 
-/// What an application says when it uses a configuration, or has failed.
+/// An application's report that it has applied a configuration, or has failed.
 type Told = Result<(), ClientError>;
 
 #[tokio::main]
@@ -27,14 +27,14 @@ async fn story(stage: Stage) -> Result<(), ClientError> {
     let operator = Client::connect(&stage.servers).await?.at(&stage.dir)?;
     let (_, first) = operator.create("/config", "workers=4", CreateMode::Persistent).await?;
 
-    // Each would be a program of its own, and has a session of its own.
+    // In practice each is a separate process with its own session.
     let mut applications = JoinSet::new();
     let (tell, mut told) = channel(APPLICATIONS.len());
     for name in APPLICATIONS {
         let (stage, tell) = (stage.clone(), tell.clone());
         applications.spawn(async move {
             let ended = application(name, stage, &tell).await;
-            // Where the story has ended early, nobody listens any more.
+            // The receiver is gone if the example has ended early.
             let _ = tell.send(ended).await;
         });
     }
@@ -46,7 +46,7 @@ async fn story(stage: Stage) -> Result<(), ClientError> {
     all_have_said_so(&mut told).await?;
     stage.pause().await;
 
-    // Who has not seen that change does not undo it by accident: a version may be named that the change is made for.
+    // A versioned write fails instead of overwriting a change that its client has not seen.
     match operator.set("/config", "workers=2", first.version).await {
         Err(error) if error.is(ErrorCode::BadVersion) => {
             println!("another operator: update with a stale version is rejected")
@@ -66,37 +66,37 @@ async fn story(stage: Stage) -> Result<(), ClientError> {
     operator.close().await
 }
 
-/// Reads the configuration, and again whenever it has changed, until it is gone.
+/// Reads the configuration, and rereads it after each change, until it is deleted.
 async fn application(name: &str, stage: Stage, tell: &Sender<Told>) -> Told {
     let client = Client::connect(&stage.servers).await?.at(&stage.dir)?;
-    // What others have written before this is known by then, whichever server this session is with.
+    // Makes earlier writes of other clients visible, whichever server this session is on.
     client.sync("/").await?;
-    // First the watch, then the first look: nothing happens unseen in between.
+    // Set the watch before the first read, so that no change is missed.
     let mut changes = client.watch("/config").await?;
     let mut used = None;
     loop {
         match retry(|| client.get("/config")).await {
-            // The same again: what has been told of was there already at the last look.
+            // The previous read already saw this change.
             Ok((_, stat)) if used == Some(stat.version) => {}
             Ok((text, stat)) => {
                 println!("{name}: uses {} (version {})", String::from_utf8_lossy(&text), stat.version);
                 used = Some(stat.version);
-                // Where the story has ended early, nobody listens any more.
+                // The receiver is gone if the example has ended early.
                 let _ = tell.send(Ok(())).await;
             }
             Err(error) if error.is(ErrorCode::NoNode) => {
                 println!("{name}: configuration deleted, exiting");
                 return client.close().await;
             }
-            // Also where the session has ended.
+            // Includes the end of the session.
             Err(error) => return Err(error),
         }
-        // An event; or a gap, as something may have happened while there was no connection. Both mean: look at what is there now.
+        // After an event, or a gap caused by a reconnect, read the node again.
         changes.next().await;
     }
 }
 
-/// Waits for a word of each application.
+/// Waits for a report from each application.
 async fn all_have_said_so(told: &mut Receiver<Told>) -> Told {
     for _ in APPLICATIONS {
         told.recv().await.expect("the story holds a sender itself")?;

@@ -32,7 +32,7 @@ async fn story(stage: Stage) -> Result<(), Failure> {
     send(&client, 1..=4).await?;
     stage.pause().await;
 
-    // The next requests are its, until it has as many as the others.
+    // It gets the next requests, until it has as many as the others.
     let delta = start_server(&stage, "delta").await?;
     send(&client, 5..=6).await?;
     stage.pause().await;
@@ -66,7 +66,7 @@ async fn story(stage: Stage) -> Result<(), Failure> {
     Ok(())
 }
 
-/// A server that has had no request yet. It is chosen for as long as its session lives, which is what this returns.
+/// Registers a server without requests. It stays available as long as the returned session lives.
 async fn start_server(stage: &Stage, name: &str) -> Result<Client, ClientError> {
     let client = Client::connect(&stage.servers).await?.at(&stage.dir)?;
     client.create(&format!("{SERVERS}/{name}"), "0", CreateMode::Ephemeral).await?;
@@ -84,19 +84,19 @@ async fn send(client: &Client, requests: impl Iterator<Item = u32>) -> Result<()
     Ok(())
 }
 
-/// The server with the fewest requests, with one more by now.
+/// Picks the server with the fewest requests, and increments its count.
 async fn least_loaded(client: &Client) -> Result<String, Failure> {
     loop {
         let servers = loads(client).await?;
         let Some((count, name, stat)) = servers.iter().min_by_key(|(count, name, _)| (*count, name)) else {
             return Err("no server is there".into());
         };
-        // Only if the number is still the one that was read. So the choice is right, however many choose at once.
+        // The version check keeps the choice correct when several clients choose at once.
         match client.set(&format!("{SERVERS}/{name}"), (count + 1).to_string(), stat.version).await {
             Ok(_) => return Ok(name.clone()),
             // Another client was faster, or the server has gone.
             Err(error) if error.is(ErrorCode::BadVersion) || error.is(ErrorCode::NoNode) => {}
-            // It may have been counted, and then is once more: that does no harm here.
+            // The write may have been applied, but counting twice is harmless here.
             Err(ClientError::ConnectionLost { .. }) => {}
             Err(error) => return Err(error.into()),
         }
@@ -112,7 +112,7 @@ async fn loads(client: &Client) -> Result<Vec<(u64, String, Stat)>, ClientError>
     let answers = retry(read_all).await?;
     let load = |(name, answer): (&String, ReadAnswer)| match answer {
         ReadAnswer::Data(count, stat) => Some((String::from_utf8_lossy(&count).parse().ok()?, name.clone(), stat)),
-        // It has gone since.
+        // It was deleted after the listing.
         _ => None,
     };
     Ok(names.iter().zip(answers).filter_map(load).collect())

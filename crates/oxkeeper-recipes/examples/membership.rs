@@ -1,4 +1,4 @@
-//! Membership: who is there, and who has gone, whether it said so or not. See docs/examples/membership.md.
+//! Membership: track which members are present, whether they leave cleanly or crash. See docs/examples/membership.md.
 //!
 //! ```text
 //! cargo run --release -p oxkeeper-recipes --example membership [SERVERS [SECONDS BETWEEN STEPS]]
@@ -63,21 +63,21 @@ fn start(stage: &Stage, name: &str) -> std::io::Result<Child> {
     command.args([&stage.servers, &stage.dir, name]).stdin(Stdio::piped()).kill_on_drop(true).spawn()
 }
 
-/// What a member does: says that it is there, works, and leaves.
+/// A member registers, works and leaves.
 async fn member(servers: &str, dir: &str, name: &str) -> Result<(), Box<dyn Error>> {
     let client = Client::builder().session_timeout(SESSION).connect(servers).await?.at(dir)?;
-    // The node lives as long as the session, and that as long as this process is heard of.
+    // The node lives as long as the session, which expires if this process stops sending pings.
     client.create(&format!("/{name}"), std::process::id().to_string(), CreateMode::Ephemeral).await?;
     let work = async { tokio::io::stdin().read_to_end(&mut Vec::new()).await };
     tokio::select! {
         asked_to_leave = work => drop(asked_to_leave?),
-        // The node has gone with the session, and others think that the member has.
+        // The node was deleted with the session, so the others consider this member gone.
         reason = client.ended() => return Err(reason.into()),
     }
     Ok(client.close().await?)
 }
 
-/// The members, as one who watches knows them.
+/// A watcher's view of the members.
 struct Cluster {
     client: Client,
     changes: WatchStream,
@@ -87,13 +87,13 @@ struct Cluster {
 impl Cluster {
     async fn observe(stage: &Stage) -> Result<Cluster, ClientError> {
         let client = Client::connect(&stage.servers).await?.at(&stage.dir)?;
-        // What others have written before this is known by then, whichever server this session is with.
+        // Makes earlier writes of other clients visible, whichever server this session is on.
         client.sync("/").await?;
         let changes = client.watch("/").children().await?;
         Ok(Cluster { client, changes, members: BTreeSet::new() })
     }
 
-    /// Waits until somebody has come or gone, and says who.
+    /// Waits until a member joins or leaves, and prints which.
     async fn next_change(&mut self) -> Result<(), ClientError> {
         loop {
             let (names, _) = retry(|| self.client.children("/")).await?;
@@ -105,7 +105,7 @@ impl Cluster {
             if before != self.members {
                 return Ok(());
             }
-            // An event or a gap: both mean that the list is to be read again.
+            // After an event or a gap, read the list again.
             self.changes.next().await;
         }
     }

@@ -1,4 +1,4 @@
-//! Naming: programs find each other by names that stay while addresses change. See docs/examples/naming.md.
+//! Naming: programs find each other by stable names while addresses change. See docs/examples/naming.md.
 //!
 //! ```text
 //! cargo run --release -p oxkeeper-recipes --example naming [SERVERS [SECONDS BETWEEN STEPS]]
@@ -23,7 +23,7 @@ async fn story(stage: Stage) -> Result<(), ClientError> {
     register(&client, "mail", "10.0.0.9:25").await?;
     stage.pause().await;
 
-    // A name is given once, whoever asks for it and wherever.
+    // A name can be registered only once, by any client.
     register(&client, "database", "10.0.0.66:5432").await?;
     look_up(&client, "database").await?;
     look_up(&client, "printer").await?;
@@ -35,7 +35,7 @@ async fn story(stage: Stage) -> Result<(), ClientError> {
     look_up(&client, "database").await?;
     stage.pause().await;
 
-    // Another name for the same address: at no moment are there both, or neither.
+    // A rename is atomic: exactly one of the two names exists at any time.
     let (address, stat) = retry(|| client.get("/names/mail")).await?;
     let rename =
         client.transaction().delete("/names/mail", stat.version).create("/names/post", address, CreateMode::Persistent);
@@ -49,7 +49,7 @@ async fn story(stage: Stage) -> Result<(), ClientError> {
     client.close().await
 }
 
-/// Gives the name to this address, unless it is taken.
+/// Registers the name for this address, unless it is taken.
 async fn register(client: &Client, name: &str, address: &str) -> Result<(), ClientError> {
     match client.create(&format!("/names/{name}"), address, CreateMode::Persistent).await {
         Ok(_) => println!("{name} registered at {address}"),
@@ -59,7 +59,7 @@ async fn register(client: &Client, name: &str, address: &str) -> Result<(), Clie
     Ok(())
 }
 
-/// Says who is called so.
+/// Prints the address of a name.
 async fn look_up(client: &Client, name: &str) -> Result<(), ClientError> {
     match retry(|| client.get(&format!("/names/{name}"))).await {
         Ok((address, _)) => println!("{name}? {}", String::from_utf8_lossy(&address)),
@@ -69,10 +69,10 @@ async fn look_up(client: &Client, name: &str) -> Result<(), ClientError> {
     Ok(())
 }
 
-/// Names that nobody has to choose: the servers count, and give no number twice.
+/// Generates unique names from the server's sequence numbers.
 async fn unique_names(client: &Client) -> Result<(), ClientError> {
     client.create("/orders", "", CreateMode::Persistent).await?;
-    // All three are on their way before the first is answered, and stay in this order.
+    // The three requests are pipelined, and keep this order.
     let creating = ["tea", "coffee", "cake"].map(|what| {
         let order = client.create("/orders/order-", what, CreateMode::PersistentSequential);
         (what, order)

@@ -4,7 +4,7 @@
 //! cargo run --release -p oxkeeper-recipes --example servers_come_and_go [SERVERS [SECONDS BETWEEN STEPS]]
 //! ```
 //!
-//! The servers of the story are clients of ZooKeeper, too: each of its servers and clients has a session of its own.
+//! The example's servers are ZooKeeper clients too. Each server and each client has its own session.
 
 mod stage;
 
@@ -18,7 +18,7 @@ use tokio::sync::mpsc::{Receiver, Sender, channel};
 const SERVERS: [&str; 3] = ["172.10.01.11", "172.10.01.12", "172.10.01.13"];
 const CLIENTS: [&str; 3] = ["172.10.02.11", "172.10.02.12", "172.10.02.13"];
 
-/// Where servers register. It stays when they go: ephemeral nodes have no children.
+/// The parent of the servers' nodes. It is persistent, because ephemeral nodes cannot have children.
 const ROOT: &str = "/server";
 
 type Failure = Box<dyn Error + Send + Sync>;
@@ -44,7 +44,7 @@ async fn story(stage: Stage) -> Result<(), Failure> {
         let (followed, tell) = (client.clone(), tell.clone());
         tokio::spawn(async move {
             let ended = follow(followed, host, &tell).await;
-            // Where the story is over, nobody listens any more.
+            // The receiver is gone once the example has ended.
             let _ = tell.send(ended).await;
         });
         clients.push(client);
@@ -66,14 +66,14 @@ async fn story(stage: Stage) -> Result<(), Failure> {
     Ok(())
 }
 
-/// A session that knows, when this returns, all that others have written before.
+/// Returns a session that sees all earlier writes of other clients.
 async fn connect(stage: &Stage) -> Result<Client, ClientError> {
     let client = Client::builder().session_timeout(Duration::from_secs(5)).connect(&stage.servers).await?;
     client.sync("/").await?;
     client.at(&stage.dir)
 }
 
-/// Registers a server: its node is there for as long as its session, which is what this returns.
+/// Registers a server. Its node exists as long as the returned session lives.
 async fn start_server(stage: &Stage, host: &str) -> Result<Client, Failure> {
     let client = connect(stage).await?;
     match client.create(&format!("{ROOT}/server"), host, CreateMode::EphemeralSequential).await {
@@ -83,7 +83,7 @@ async fn start_server(stage: &Stage, host: &str) -> Result<Client, Failure> {
     Ok(client)
 }
 
-/// What a client does: it reads the list of servers, and again after every change, until its session ends.
+/// A client reads the server list, and rereads it after each change, until its session ends.
 async fn follow(client: Client, host: &str, tell: &Sender<Result<(), Failure>>) -> Result<(), Failure> {
     let mut changes = client.watch(ROOT).children().await?;
     loop {
@@ -100,7 +100,7 @@ async fn follow(client: Client, host: &str, tell: &Sender<Result<(), Failure>>) 
     }
 }
 
-/// The addresses of the servers, in the order in which they came.
+/// The servers' addresses, in order of registration.
 async fn server_list(client: &Client) -> Result<Vec<String>, ClientError> {
     let (mut names, _) = retry(|| client.children(ROOT)).await?;
     names.sort();
@@ -108,7 +108,7 @@ async fn server_list(client: &Client) -> Result<Vec<String>, ClientError> {
         || names.iter().fold(client.multi_read(), |reads, name| reads.get(&format!("{ROOT}/{name}"))).fetch();
     let address = |answer| match answer {
         ReadAnswer::Data(host, _) => Some(String::from_utf8_lossy(&host).into_owned()),
-        // It has gone since; the next event tells of that.
+        // It was deleted after the listing; the next event reports that.
         _ => None,
     };
     Ok(retry(read_all).await?.into_iter().filter_map(address).collect())

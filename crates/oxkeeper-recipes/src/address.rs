@@ -1,16 +1,16 @@
-//! What a node says of who has made it, where nobody has said anything else: the address of this machine, as text. Curator's clients
-//! write theirs there (`CuratorFrameworkFactory.defaultData`), and that is what an operator reads who asks who holds a lock.
+//! The default data of a recipe's node: this host's IP address, as in Curator (`CuratorFrameworkFactory.defaultData`).
+//! Operators read it to find a lock's holder.
 
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 
-/// Addresses of documentation, beyond whatever router there is (RFC 5737, RFC 3849). Nothing is ever sent to them.
+/// Documentation addresses (RFC 5737, RFC 3849), which select the default route. Nothing is sent to them.
 const AFAR: [SocketAddr; 2] = [
     SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::new(192, 0, 2, 1)), 9),
     SocketAddr::new(std::net::IpAddr::V6(Ipv6Addr::new(0x2001, 0xdb8, 0, 0, 0, 0, 0, 1)), 9),
 ];
 
-/// The address with which this machine goes to others; empty where it has none but its own loopback. Asks the routing table alone, by
-/// a socket that sends nothing: a name service may take long to answer.
+/// The source address of the default route, or empty if the host has only loopback. It uses an unused socket instead of
+/// a name lookup, which could be slow.
 pub fn local() -> Vec<u8> {
     let towards = |afar: &SocketAddr| {
         let any: SocketAddr =

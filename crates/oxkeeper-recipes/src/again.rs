@@ -1,8 +1,8 @@
-//! Asking again what the connection, or the patience with it, has failed.
+//! Retries after connection loss and timeouts.
 
 use oxkeeper_client::{Client, ClientError, CreateMode, ErrorCode};
 
-/// Until there is an answer of the server, or the session has ended. For what may be done twice.
+/// Retries until the server responds or the session ends. Only for idempotent requests.
 pub async fn until_answered<T, F>(mut ask: impl FnMut() -> F) -> Result<T, ClientError>
 where
     F: Future<Output = Result<T, ClientError>>,
@@ -15,8 +15,8 @@ where
     }
 }
 
-/// Creates a node that may be there already, with all that is missing above it. Tells whether it was missing, as far as is known: after
-/// a lost answer, our own counts as there.
+/// Creates a node and its missing ancestors, unless it exists. Returns whether it was created; after a lost response,
+/// our own node counts as existing.
 pub async fn create(client: &Client, path: &str, data: &[u8], mode: CreateMode) -> Result<bool, ClientError> {
     loop {
         match until_answered(|| client.create(path, data, mode)).await {

@@ -1,7 +1,7 @@
-//! Barriers: all wait until somebody opens the way, or until all are there.
+//! Barriers: clients wait until the barrier is removed, or until all members have arrived.
 //!
-//! A wait ends because of what a look shows, never because of an event alone: a reconnect, or an event that something else has caused,
-//! lets nobody pass (CURATOR GH-1290 tells of a barrier that did).
+//! A wait ends only on the result of a read, never on an event alone. So neither a reconnect nor an unrelated event
+//! releases a waiter (see Curator's GH-1290).
 
 use crate::address;
 use crate::again::{create, delete, until_answered};
@@ -13,7 +13,7 @@ use oxkeeper_client::{Client, ClientError, CreateMode, ErrorCode};
 use std::time::{Duration, Instant};
 use uuid::Uuid;
 
-/// What the node is called that says that all members are there (Curator's `DistributedDoubleBarrier`).
+/// The node that signals that all members have entered (Curator's `DistributedDoubleBarrier`).
 const READY: &str = "ready";
 
 /// A barrier that blocks waiters while its node exists (Curator's `DistributedBarrier`).
@@ -85,7 +85,7 @@ pub struct DoubleBarrier {
 pub struct Member {
     client: Client,
     dir: String,
-    /// Of its node in `dir`.
+    /// The name of its node in `dir`.
     name: String,
     gone: bool,
 }
@@ -108,7 +108,7 @@ impl DoubleBarrier {
         let mut member = Member { client: self.client.clone(), dir: self.dir.clone(), name, gone: false };
         let ready = member.path(READY);
         loop {
-            // The watch stands before the members are counted: who completes them later is heard of.
+            // Set the watch before counting, so that a later arrival of the last member is not missed.
             let (is_ready, changed) = until_answered(|| self.client.exists_and_watch(&ready)).await?;
             create(&self.client, &member.node(), &address::local(), CreateMode::Ephemeral).await?;
             if is_ready.is_some() {
@@ -140,7 +140,7 @@ impl Member {
         child(&self.dir, name)
     }
 
-    /// The names of all who are inside, sorted.
+    /// The sorted names of the members that have entered.
     async fn all(&self) -> Result<Vec<String>, ClientError> {
         match until_answered(|| self.client.children(&self.dir)).await {
             Ok((mut names, _)) => {

@@ -1,6 +1,7 @@
-//! Nodes that are kept in memory, and followed: one, or a tree of them.
+//! In-memory caches of a node or a subtree.
 //!
-//! This file is what programs see; `tree` is what is known, `keeper` the task that learns it, `shared` what stands between the two.
+//! This file is the public API. `tree` holds the data, `refresh` is the task that updates it, and `shared` connects the
+//! two.
 
 mod keeper;
 mod shared;
@@ -17,7 +18,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use tokio::task::AbortHandle;
 
-/// Events that are kept for a stream that is read slowly, unless said.
+/// The default limit on a stream's unread events.
 const EVENTS_WAITING_MAX: usize = 1 << 14;
 
 /// A cached node.
@@ -69,14 +70,14 @@ pub enum CacheEvent {
     State(CacheState),
 }
 
-/// What is kept.
+/// What the cache covers.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Extent {
     Node,
     Tree,
 }
 
-/// The task ends with the last of those who look.
+/// Stops the task when the last user is dropped.
 struct Handle {
     shared: Arc<Shared>,
     path: String,

@@ -1,21 +1,21 @@
-//! Who contends, and in which order: from the names of the children of one directory. Pure.
+//! Orders a lock's contenders by the names of the child nodes. Does no I/O.
 //!
-//! Curator's names are `_c_<uuid>-lock-0000000007`, its older ones without the prefix; Go's have the uuid without dashes; kazoo's are
-//! `<hex>__lock__0000000007`. The server puts the same kind of number, one sequence for the directory, at the end of each, so
-//! the numbers alone say who came first.
+//! Curator's names are `_c_<uuid>-lock-0000000007`, without the prefix in older versions. Go's UUIDs have no dashes,
+//! and kazoo's names are `<hex>__lock__0000000007`. All end in the parent's sequence number, which alone defines the
+//! order.
 
 /// Digits at the end of a sequential node's name.
 const DIGITS: usize = 10;
 
-/// A child that has a number.
+/// A child with a sequence number.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Contender {
     pub name: String,
     pub sequence: i32,
 }
 
-/// The number that the server has put at the end of a name; `None` where there is none. Ten places with a sign: below zero once the
-/// counter has passed 2,147,483,647. A dash in front of the digits is the sign only behind another separator.
+/// The sequence number at the end of a name, if any. It has ten characters and is negative once the counter has passed
+/// 2,147,483,647. A dash before the digits is a sign only if it follows another separator.
 pub fn sequence(name: &str) -> Option<i32> {
     let digits = name.bytes().rev().take_while(u8::is_ascii_digit).count();
     let before = &name[..name.len() - digits];
@@ -25,8 +25,8 @@ pub fn sequence(name: &str) -> Option<i32> {
     name[name.len() - digits.min(DIGITS)..].parse().ok().filter(|_| digits >= DIGITS)
 }
 
-/// All contenders among `children`, the first first. Others' children without a number are none of them. Numbers that passed the end
-/// come behind those that did not, as far as less than half of all numbers lies between them.
+/// The contenders in order, ignoring children without a sequence number. Numbers that have wrapped sort last, provided
+/// that they are less than half the range apart.
 pub fn in_order(children: Vec<String>) -> Vec<Contender> {
     let contender = |name: String| sequence(&name).map(|sequence| Contender { name, sequence });
     let mut contenders: Vec<Contender> = children.into_iter().filter_map(contender).collect();
@@ -35,12 +35,12 @@ pub fn in_order(children: Vec<String>) -> Vec<Contender> {
     contenders
 }
 
-/// Stands in the name of a reader, as Curator's `InterProcessReadWriteLock` has it.
+/// Marks a reader in Curator's `InterProcessReadWriteLock`.
 pub const READ: &str = "__READ__";
-/// Stands in the name of a writer, and is as long.
+/// Marks a writer, and has the same length.
 pub const WRITE: &str = "__WRIT__";
 
-/// Stands in the name of a reader of kazoo's.
+/// Marks a reader in kazoo.
 const READ_OF_KAZOO: &str = "__rlock__";
 
 /// Which contenders hold the lock.

@@ -1,6 +1,6 @@
-//! Services that are found by name: each instance is a node with its address, in Curator's layout.
+//! Service discovery: each instance is a node that holds its address, in Curator's layout.
 //!
-//! This file registers and asks; `instance` is what a node holds, `provider` what is always at hand.
+//! This file registers and queries instances. `instance` is the node format, and `provider` the cached lookup.
 
 mod instance;
 mod provider;

@@ -1,10 +1,10 @@
-//! Carries out on a client what the machines of [`crate::core`] ask for.
+//! Executes the requests of the state machines in [`crate::core`] on a client.
 
 use crate::core::{Answer, Ask, Input, Machine, Step};
 use crate::deadline::Deadline;
 use oxkeeper_client::{Client, ClientError, OneShotWatch};
 
-/// Until the machine is done. Cancel safe in that the machine, which stays with the caller, then knows what may be under way.
+/// Runs the machine to completion. Cancel safe: the caller keeps the machine, which knows what may be in flight.
 pub async fn drive<M: Machine>(client: &Client, machine: &mut M) -> Result<M::Output, ClientError> {
     Ok(drive_until(client, machine, Deadline::NEVER).await?.expect("there is no deadline"))
 }

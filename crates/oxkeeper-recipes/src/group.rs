@@ -1,4 +1,4 @@
-//! Who is there: members that show themselves by an ephemeral node each.
+//! Group membership, with one ephemeral node per member.
 
 use crate::address;
 use crate::paths::{child, name};

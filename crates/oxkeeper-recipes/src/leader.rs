@@ -1,4 +1,4 @@
-//! One of several leads.
+//! Leader election.
 
 use crate::contenders::{Rule, in_order};
 use crate::paths::child;
@@ -29,7 +29,7 @@ pub type Leadership = Seat;
 /// ```
 #[derive(Clone, Debug)]
 pub struct LeaderElection {
-    /// Its data is what this one calls itself.
+    /// Its data is this participant's id.
     line: Line,
     kind: &'static str,
 }

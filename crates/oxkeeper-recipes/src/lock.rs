@@ -1,4 +1,4 @@
-//! Locks: one owner, several, or readers beside each other.
+//! Exclusive locks, read-write locks and semaphores.
 
 use crate::contenders::{READ, Rule, WRITE};
 use crate::deadline::Deadline;
@@ -7,7 +7,7 @@ use crate::seat::{Line, Seat};
 use oxkeeper_client::{Client, ClientError};
 use std::time::Duration;
 
-/// What is behind the id in the name of a node that wants the lock for itself (Curator's `InterProcessMutex`).
+/// Follows the id in the name of an exclusive lock's node (Curator's `InterProcessMutex`).
 const LOCK: &str = "lock-";
 /// A lease of Curator's `InterProcessSemaphoreV2`.
 const LEASE: &str = "lease-";
@@ -135,7 +135,7 @@ impl Semaphore {
     pub async fn acquire(&self) -> Result<LockGuard, ClientError> {
         let turn = self.turn.acquire().await?;
         let lease = self.leases.take(LEASE, Rule::First(self.count)).await?;
-        // The lease counts from here on; the next in line must not wait for the answer.
+        // The lease is held now. The next waiter need not wait for the response to this release.
         drop(turn);
         Ok(lease)
     }

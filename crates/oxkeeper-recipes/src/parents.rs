@@ -1,10 +1,10 @@
-//! The directories that recipes work in.
+//! Creates the parent nodes of recipes.
 
 use crate::core::Directory;
 use crate::drive::drive;
 use oxkeeper_client::{Client, ClientError};
 
-/// Creates `path` and what is missing above it: [`Directory`] says how.
+/// Creates `path` and its missing ancestors; see [`Directory`].
 pub async fn create(client: &Client, path: &str) -> Result<(), ClientError> {
     drive(client, &mut Directory::new(path)).await
 }

@@ -1,4 +1,4 @@
-//! Paths put together and taken apart. Pure.
+//! Joins and splits paths.
 
 /// The path of a child.
 pub fn child(parent: &str, name: &str) -> String {

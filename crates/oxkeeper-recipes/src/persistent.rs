@@ -1,6 +1,6 @@
-//! Nodes that are kept there: created again when they are deleted, for as long as the session lives and somebody wants them.
+//! Nodes that are recreated whenever they are deleted, until the session ends or the handle is dropped.
 //!
-//! This file is what programs see; `keeper` is the task that creates and watches.
+//! This file is the public API. `maintain` is the task that creates and watches the node.
 
 mod keeper;
 
@@ -16,7 +16,7 @@ use tokio::task::{AbortHandle, JoinHandle};
 use tokio::time::sleep;
 use uuid::Uuid;
 
-/// A [`PersistentTtlNode`] is touched so often in the time that it would live without (Curator's `DEFAULT_TOUCH_SCHEDULE_FACTOR`).
+/// How often a [`PersistentTtlNode`] is touched per TTL (Curator's `DEFAULT_TOUCH_SCHEDULE_FACTOR`).
 const TOUCHES_PER_TTL: u32 = 2;
 /// The child that is touched (Curator's `DEFAULT_CHILD_NODE_NAME`).
 const TOUCHED: &str = "touch";
@@ -57,7 +57,7 @@ pub enum NodeState {
 /// ```
 #[derive(Debug)]
 pub struct PersistentNode {
-    /// Dropped, it ends the task.
+    /// Dropping it stops the task.
     wish: watch::Sender<Wish>,
     told: watch::Receiver<Told>,
     task: JoinHandle<Result<(), ClientError>>,
@@ -146,7 +146,7 @@ impl PersistentNode {
     /// deleted in the background.
     pub async fn close(self) -> Result<(), ClientError> {
         drop(self.wish);
-        // A task is lost only with its runtime, and then the session is, too.
+        // The task is cancelled only with its runtime, which ends the session too.
         self.task.await.unwrap_or(Ok(()))
     }
 
@@ -261,7 +261,7 @@ impl Drop for PersistentTtlNode {
     }
 }
 
-/// Until the session ends.
+/// Runs until the session ends.
 async fn keep_touching(
     client: Client,
     path: String,
@@ -288,7 +288,7 @@ async fn touch(client: &Client, path: &str, options: &NodeOptions) -> Result<(),
         result => return result.map(drop),
     }
     match client.create(path, address::local(), options.clone()).await {
-        // Somebody else touches it, or the node above is about to be created again.
+        // Another client touches it too, or the parent is about to be recreated.
         Err(error) if error.is(ErrorCode::NodeExists) || error.is(ErrorCode::NoNode) => Ok(()),
         result => result.map(drop),
     }

@@ -1,7 +1,7 @@
-//! A place in a line of ephemeral sequential nodes, for programs on tokio. What is asked for, and when a place is ours, is decided in
-//! [`crate::core`]; here are the tasks and the clock.
+//! The guard of a place in a queue of ephemeral sequential nodes. [`crate::core`] has the protocol; this module adds
+//! tokio tasks and the clock.
 //!
-//! Whoever has a seat acts on it only while the session lives for certain.
+//! A guard counts as held only while the session is known to be alive.
 
 use crate::address;
 use crate::cleanup;
@@ -15,7 +15,7 @@ use std::time::Instant;
 use tokio::time::sleep_until;
 use uuid::Uuid;
 
-/// A directory in which a line forms, and what others read in our nodes there.
+/// The parent node of the contenders, and the data of our nodes under it.
 #[derive(Clone, Debug)]
 pub(crate) struct Line {
     pub client: Client,
@@ -23,7 +23,7 @@ pub(crate) struct Line {
     pub data: Vec<u8>,
 }
 
-/// One who is in line. Its nodes are removed in the background when this is dropped.
+/// Our contender. Dropping it deletes its nodes in the background.
 #[derive(Debug)]
 struct Ours {
     client: Client,
@@ -46,7 +46,8 @@ impl Line {
         Line { client: client.clone(), dir: dir.to_string(), data: address::local() }
     }
 
-    /// Waits for its turn by the rule. `kind` stands behind the id in the node's name: `lock-`, `latch-`, `__WRIT__`.
+    /// Waits until `rule` admits this contender. `kind` follows the id in the node's name: `lock-`, `latch-`,
+    /// `__WRIT__`.
     ///
     /// Cancel safe: when the future is dropped, the node is removed in the background.
     pub async fn take(&self, kind: &'static str, rule: Rule) -> Result<Seat, ClientError> {

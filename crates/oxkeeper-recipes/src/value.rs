@@ -1,4 +1,4 @@
-//! Values that several change: each change is made on the version it was computed from.
+//! Shared values and counters, updated by compare-and-set.
 
 use crate::again::create;
 use oxkeeper_client::{Client, ClientError, CreateMode, ErrorCode};

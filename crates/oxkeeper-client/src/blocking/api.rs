@@ -1,4 +1,4 @@
-//! [`Client`]: a method for each operation, that sends and waits. Adds and strips the chroot; holds no protocol state.
+//! The blocking [`Client`]: one method per operation. It applies the chroot and holds no protocol state.
 
 use crate::ClientError;
 use crate::authenticator::Authenticator;
@@ -253,7 +253,7 @@ impl Client {
         self.driver.abandon();
         let threads = std::mem::take(&mut *self.threads.lock().unwrap_or_else(|p| p.into_inner()));
         for thread in threads {
-            // A panic there has been printed already; closing must not add another.
+            // The thread has already printed its panic; closing must not raise another.
             let _ = thread.join();
         }
     }

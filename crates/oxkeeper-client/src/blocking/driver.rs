@@ -1,5 +1,5 @@
-//! Moves bytes between a [`Session`] and blocking sockets. Two threads per client: one connects and reads, one keeps
-//! time (pings, silence). Callers write themselves. Decides nothing about the protocol.
+//! Moves bytes between a [`Session`] and blocking sockets. Each client has a reader thread, which also connects, and a
+//! timer thread for pings and timeouts. Callers write their own requests. All protocol decisions are the session's.
 
 use crate::ClientError;
 use crate::addresses::{Addresses, Target};
@@ -17,7 +17,7 @@ use std::sync::{Arc, Condvar, Mutex, MutexGuard};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-/// Events kept for a caller that does not read them; the oldest go first.
+/// The limit on unread events. The oldest are dropped first.
 const EVENTS_WAITING_MAX: usize = 1 << 20;
 /// How often a client that waits for the KDC checks whether it was dropped.
 const STOP_POLL: Duration = Duration::from_millis(100);
@@ -126,7 +126,7 @@ pub(crate) fn connect_tcp(addresses: impl ToSocketAddrs, timeout: Duration) -> i
     Err(last)
 }
 
-/// One call's place for its result.
+/// Receives the result of one call.
 #[derive(Default)]
 struct Slot {
     result: Mutex<Option<Result<Reply, ClientError>>>,
@@ -141,8 +141,8 @@ struct State {
     shutdown: Option<Box<dyn Fn() + Send + Sync>>,
     /// Why the last attempt to connect failed.
     last_failure: String,
-    /// The reader has something to send. It leaves that to the timer thread, for it must go on reading: a server that
-    /// can not get rid of its answers does not take requests either.
+    /// The reader has output pending. The timer thread writes it, because the reader must not block: a server that
+    /// cannot send its responses stops reading requests.
     flush_wanted: bool,
     stop: bool,
 }
@@ -151,7 +151,7 @@ pub(crate) struct Driver {
     state: Mutex<State>,
     /// Signalled on events, state changes and on stop.
     changed: Condvar,
-    /// Taken to write; never waited for while holding `state`.
+    /// Never wait for this lock while holding `state`.
     writer: Mutex<Option<Box<dyn Write + Send>>>,
     options: Options,
     login: Option<Box<dyn Authenticator>>,
@@ -160,7 +160,7 @@ pub(crate) struct Driver {
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    // A panic of another thread is a bug that its own thread reports; the data is still whole for this one.
+    // The thread that panicked reports it, and the data is still consistent.
     mutex.lock().unwrap_or_else(|poisoned| poisoned.into_inner())
 }
 
@@ -232,7 +232,7 @@ impl Driver {
         Ok(Pending { driver: self.clone(), slot, ticket, reader })
     }
 
-    /// Writes what there is to write. If another thread is writing, that one takes ours along.
+    /// Writes the pending output. If another thread is writing, it writes ours too.
     fn flush(&self) {
         while lock(&self.state).session.has_output() {
             let Ok(mut writer) = self.writer.try_lock() else { return };
@@ -316,7 +316,7 @@ impl Driver {
         self.deliver(|session| authenticator::install(session, prepared)).map_err(io::Error::other)
     }
 
-    /// Reads one connection to its end. True where it got as far as a session.
+    /// Reads from a connection until it ends. Returns whether a session was established.
     fn serve(&self, mut wire: Wire, name: &str) -> bool {
         {
             let mut state = lock(&self.state);
@@ -384,7 +384,7 @@ impl Driver {
         }
     }
 
-    /// Sleeps, at most until there is something to flush if that is asked for; false where the client stops meanwhile.
+    /// Sleeps. With `wake_to_flush`, pending output ends the sleep. Returns false if the client has stopped.
     fn pause(&self, time: Duration, wake_to_flush: bool) -> bool {
         let deadline = Instant::now() + time;
         let mut state = lock(&self.state);
@@ -400,7 +400,7 @@ impl Driver {
         }
     }
 
-    /// Runs a step of the session and hands out what it says.
+    /// Runs a step of the session and delivers its outcomes.
     fn deliver<R>(&self, step: impl FnOnce(&mut Session) -> R) -> R {
         let mut guard = lock(&self.state);
         let state = &mut *guard;
@@ -429,7 +429,7 @@ impl Driver {
         result
     }
 
-    /// Waits until there is a session, or none can be had.
+    /// Waits until a session is established, or that has failed.
     pub fn wait_connected(&self) -> Result<(), ClientError> {
         let deadline = Instant::now() + self.options.connect_timeout;
         let mut state = lock(&self.state);
@@ -471,7 +471,7 @@ impl Driver {
         at(&lock(&self.state).session)
     }
 
-    /// Ends without telling the server: the session lives on there until its timeout.
+    /// Stops without notifying the server, where the session remains until it expires.
     pub fn abandon(&self) {
         self.deliver(|session| session.abandon(SessionState::Closed));
         let mut state = lock(&self.state);
@@ -482,7 +482,7 @@ impl Driver {
         self.changed.notify_all();
     }
 
-    /// Breaks the connection; the client connects again by itself.
+    /// Drops the connection. The client reconnects automatically.
     pub fn drop_connection(&self) {
         self.break_connection();
     }
@@ -537,7 +537,7 @@ impl<T> Pending<T> {
         let never_sent = state.session.withdraw(self.ticket);
         state.slots.remove(&self.ticket);
         drop(state);
-        // It may have come in the moment between the two locks.
+        // The result may have arrived between the two locks.
         if let Some(result) = lock(&self.slot.result).take() {
             return result;
         }

@@ -1,4 +1,4 @@
-//! What a client is made of: connect string, timeouts, credentials, and how it reaches servers.
+//! Client settings: connect string, timeouts, credentials and transport.
 
 use super::source::Source;
 use super::srv::{Dns, SrvLookup};

@@ -1,4 +1,4 @@
-//! The task of a client: connects, moves bytes, keeps time. One per client; ends with the session.
+//! The client's background task, which connects, moves bytes and runs timers until the session ends.
 
 use super::shared::Shared;
 use super::source::Source;
@@ -17,29 +17,29 @@ use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
 
-/// What one read may take.
+/// The size of the read buffer.
 const READ_BYTES: usize = 128 << 10;
-/// Before a service that could not be found is looked for again.
+/// The delay before a failed SRV lookup is retried.
 const LOOKUP_PAUSE_MS: i64 = 1000;
-/// Between two looks at the clock, at most.
+/// The longest interval between timer checks.
 const TICK_MS_MAX: i64 = 100;
-/// Before a client of a read-only server first looks for another, and at most between two looks (reference: the same bounds).
+/// The bounds of the backoff with which a client on a read-only server probes for a writable one, as in ZooKeeper.
 const SEARCH_PAUSE_MIN: Duration = Duration::from_millis(100);
 const SEARCH_PAUSE_MAX: Duration = Duration::from_secs(60);
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 
 pub type Server = (String, u16);
 
-/// How the use of one connection ended.
+/// The outcome of one connection.
 struct Served {
     why: String,
-    /// It got as far as a session.
+    /// A session was established.
     had_session: bool,
-    /// A server with a quorum was found while this one had none.
+    /// A writable server, found while this one was read-only.
     better: Option<Target>,
 }
 
-/// Until the session ends.
+/// Runs until the session ends.
 pub async fn run(
     shared: Arc<Shared>,
     mut source: Source,
@@ -148,13 +148,13 @@ async fn within<T>(limit: Duration, operation: impl Future<Output = io::Result<T
     timeout(limit, operation).await.map_err(timed_out)?
 }
 
-/// Between half of it and all of it, so that clients that lost the same server do not come back at once.
+/// Between half and all of the pause, so that the clients of a failed server do not reconnect at once.
 fn jitter(pause_ms: i64) -> Duration {
     let random = RandomState::new().hash_one(pause_ms) % 512;
     Duration::from_millis(pause_ms as u64 * (512 + random) / 1024)
 }
 
-/// Does this while there is no connection, and ends what has waited for too long meanwhile. `None` where the session ends first.
+/// Runs `what` while disconnected, and times out waiting requests meanwhile. Returns `None` if the session ends first.
 async fn attend<T>(shared: &Shared, what: impl Future<Output = T>) -> Option<T> {
     tokio::pin!(what);
     let mut tick = interval(Duration::from_millis(TICK_MS_MAX as u64));
@@ -224,15 +224,15 @@ async fn serve(
             return served;
         }
         if state.is_final() {
-            // What was sent last, a closeSession, has been answered; or nobody cares.
+            // The closeSession has its response, or the session was abandoned.
             served.why = "the session has ended".to_string();
             return served;
         }
     }
 }
 
-/// Writes, and behind the last byte has the connection send what it has `kept_back`, as TLS does where the socket was full. All that was
-/// written is told of at once, so that nothing is written twice if nobody asks again.
+/// Writes, and then flushes what the connection has `kept_back`, as TLS does when the socket is full. Progress is
+/// reported at once, so that cancellation cannot cause bytes to be written twice.
 fn send(
     mut writer: Pin<&mut impl AsyncWrite>,
     cx: &mut Context,
@@ -257,7 +257,7 @@ fn send(
     Poll::Ready(Ok(n))
 }
 
-/// While the session stands on a read-only server: looks for one with a quorum, more and more rarely.
+/// While connected to a read-only server, probes for a writable one with backoff.
 async fn search(shared: &Shared, hosts: &Hosts, transport: &Arc<dyn Transport>) -> Target {
     let mut pause = SEARCH_PAUSE_MIN;
     loop {
@@ -284,7 +284,7 @@ async fn is_writable(target: &Target, transport: &Arc<dyn Transport>) -> bool {
     asked && connection.read_exact(&mut answer).await.is_ok() && answer == *b"rw"
 }
 
-/// Waits for a session, or says why there will be none.
+/// Waits for a session, or returns why none can be established.
 pub async fn wait_connected(shared: &Shared, patience: Duration) -> Result<(), crate::ClientError> {
     let mut states = shared.states();
     let result = timeout(patience, async {

@@ -1,5 +1,5 @@
-//! What a step of the session owes to others: taken down under the lock, told when it is free again, so that whoever is woken does not
-//! run into it.
+//! The notifications that a session step produces. They are collected under the lock and sent after it is released, so
+//! that woken tasks do not contend for it.
 
 use crate::ClientError;
 use crate::core::call::Reply;
@@ -17,10 +17,10 @@ pub struct Due {
 }
 
 impl Due {
-    /// Events before answers: nobody sees what a write has done before the watch that it fired.
+    /// Sends events before responses, so that a write is never visible before the watch that it triggered.
     pub fn tell(self) {
         self.readers.into_iter().for_each(Waker::wake);
-        // Whoever dropped the other end does not want to know.
+        // A dropped receiver is not an error.
         for (fire, event) in self.fired {
             let _ = fire.send(event);
         }

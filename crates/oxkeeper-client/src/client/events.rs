@@ -1,4 +1,4 @@
-//! Everything that a session is told, in the order of the connection: for shells and tools that show it.
+//! A stream of all session events in connection order, for shells and monitoring tools.
 
 use super::mailbox::Inbox;
 use super::{Client, local};

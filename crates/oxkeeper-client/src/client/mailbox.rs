@@ -1,17 +1,17 @@
-//! A queue with one reader: how events get from the connection's task to a stream. Bounded by what the owner says is to happen
-//! when it is full; never waits. The reader takes all that is there at once, so that the two seldom meet at the lock.
+//! A single-consumer queue that carries events from the connection task to a stream. It never blocks: the producer
+//! decides what happens when it is full. The consumer takes all items at once, to reduce lock contention.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, Waker};
 
-/// The end that is written to.
+/// The sending half.
 #[derive(Debug)]
 pub struct Mailbox<T> {
     inner: Arc<Mutex<Inner<T>>>,
 }
 
-/// The end that is read.
+/// The receiving half.
 #[derive(Debug)]
 pub struct Inbox<T> {
     mailbox: Mailbox<T>,
@@ -42,7 +42,7 @@ impl<T> Mailbox<T> {
         self.inner.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Puts `item` at the end, or where `max` are waiting changes the last of them. Answers with the reader that is to be woken.
+    /// Appends `item`, or applies `full` to the last item if `max` are queued. Returns the waker of a waiting consumer.
     #[must_use = "a reader that waits must be woken"]
     pub fn put(&self, item: T, max: usize, full: impl FnOnce(&mut T)) -> Option<Waker> {
         let mut inner = self.lock();
@@ -59,7 +59,7 @@ impl<T> Mailbox<T> {
         Arc::ptr_eq(&self.inner, &other.inner)
     }
 
-    /// Nothing more will come.
+    /// Ends the queue after the items that it holds.
     pub fn close(&self) {
         let mut inner = self.lock();
         inner.closed = true;
@@ -82,7 +82,7 @@ impl<T> Inbox<T> {
         &self.mailbox
     }
 
-    /// The next item if there is one. Leaves the reader that waits in its place.
+    /// Returns the next item if one is queued, and keeps the registered waker.
     pub fn try_next(&mut self) -> Option<T> {
         if self.taken.is_empty() {
             std::mem::swap(&mut self.taken, &mut self.mailbox.lock().items);

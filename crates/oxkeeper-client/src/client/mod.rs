@@ -1,4 +1,4 @@
-//! [`Client`] on tokio: a clone for everybody who needs one, requests as futures, watches as values and streams.
+//! The tokio [`Client`]: a cloneable handle with requests as futures, and watches as futures and streams.
 
 mod builder;
 mod connection;
@@ -65,7 +65,7 @@ use std::time::{Duration, Instant};
 #[derive(Clone)]
 pub struct Client {
     handle: Arc<Handle>,
-    /// In front of every path; empty for none.
+    /// The prefix of every path; may be empty.
     chroot: Arc<str>,
 }
 
@@ -436,7 +436,7 @@ impl Client {
         }
     }
 
-    /// `path` as the server knows it.
+    /// Validates `path` and prepends the chroot.
     fn checked<'a>(&self, path: &'a str) -> Result<Cow<'a, str>, ClientError> {
         self.checked_for(path, false)
     }
@@ -450,7 +450,7 @@ impl Client {
     }
 }
 
-/// A server's path as a view with this chroot shows it.
+/// Strips the chroot from a server path.
 fn local(chroot: &str, mut path: String) -> String {
     match path.strip_prefix(chroot) {
         _ if chroot.is_empty() => path,

@@ -1,4 +1,4 @@
-//! Who is told of which watch event: the one-shot watches and the streams of one client, by path.
+//! Routes watch events to a client's one-shot watches and streams, by path.
 
 use super::due::Due;
 use super::mailbox::Mailbox;
@@ -9,7 +9,7 @@ use std::collections::HashMap;
 use std::task::Waker;
 use tokio::sync::oneshot;
 
-/// Events that a stream keeps for a reader that is slow; then it says [`Watched::Gap`] in the place of what does not fit.
+/// The limit on a stream's unread events. A [`Watched::Gap`] replaces those that do not fit.
 const EVENTS_WAITING_MAX: usize = 1 << 16;
 
 /// An item of a watch stream.
@@ -22,27 +22,27 @@ pub enum Watched {
     Gap,
 }
 
-/// What a one-shot watch is on.
+/// The subject of a one-shot watch.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum OneShotKind {
-    /// Data of the node, its creation and its end.
+    /// The node's data, creation and deletion.
     Node,
-    /// The list of its children, and its end.
+    /// The node's list of children, and its deletion.
     Children,
 }
 
-/// What a stream is told.
+/// The scope of a stream.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum StreamKind {
-    /// The node alone.
+    /// Only the node.
     Node,
-    /// The node, and that its list of children has changed.
+    /// The node and its list of children.
     Children,
-    /// The node and all below it.
+    /// The node and all its descendants.
     Recursive,
 }
 
-/// A watch that begins with the answer to a request.
+/// A watch that is registered when its request's response arrives.
 #[derive(Debug)]
 pub enum NewWatch {
     OneShot(OneShotKind, oneshot::Sender<WatchEvent>),
@@ -57,12 +57,12 @@ struct OneShot {
     fire: oneshot::Sender<WatchEvent>,
 }
 
-/// The watches of one path that fire once.
+/// The one-shot watches on one path.
 #[derive(Debug, Default)]
 struct OneShots {
-    /// How many watches of each kind somebody holds or asks for. Counted from the request on, as `Registry::wanted` is.
+    /// The number of held or requested watches of each kind. Like `Registry::wanted`, it counts from the request.
     wanted: [usize; 2],
-    /// Those that the server has taken and that have not fired.
+    /// The watches that the server has registered and that have not fired.
     set: Vec<OneShot>,
 }
 
@@ -70,15 +70,15 @@ struct OneShots {
 pub struct Registry {
     one_shots: HashMap<String, OneShots, RandomState>,
     streams: HashMap<String, Vec<(StreamKind, Mailbox<Watched>)>, RandomState>,
-    /// How many streams the server is to know of, by path and whether they are recursive. Counted from the request on: a removal
-    /// that is sent behind it would take its watch away.
+    /// The number of streams by path and recursiveness. It counts from the request, because a removal sent after that
+    /// would remove the new watch too.
     wanted: HashMap<(String, bool), usize>,
-    /// The server has said that it cannot take watches back (before 3.5): it is not asked again.
+    /// The server cannot remove watches (before 3.5), so no more removals are sent.
     pub keeps_watches: bool,
 }
 
 impl OneShotKind {
-    /// As removeWatches names it.
+    /// The watcher type for removeWatches.
     pub fn watcher_type(self) -> i32 {
         match self {
             OneShotKind::Children => 1,
@@ -91,7 +91,7 @@ impl StreamKind {
     pub fn is_recursive(self) -> bool {
         self == StreamKind::Recursive
     }
-    /// As removeWatches names it.
+    /// The watcher type for removeWatches.
     pub fn watcher_type(self) -> i32 {
         if self.is_recursive() { 5 } else { 4 }
     }
@@ -101,7 +101,7 @@ impl Registry {
     pub fn begin(&mut self, path: &str, watch: NewWatch, absent: bool) {
         match watch {
             NewWatch::OneShot(kind, fire) => {
-                // Without an entry nobody holds the other end any more.
+                // Without an entry, the receiver has been dropped.
                 if let Some(one_shots) = self.one_shots.get_mut(path) {
                     one_shots.set.push(OneShot { kind, absent, fire });
                 }
@@ -133,7 +133,7 @@ impl Registry {
                 }
             }
         }
-        // Mostly there is one, which gets the event itself.
+        // The last stream, usually the only one, takes the event without a copy.
         if let Some(mailbox) = last {
             due.readers.extend(put(mailbox, Watched::Event(event)));
         }
@@ -150,7 +150,7 @@ impl Registry {
         due.fired.extend(one_shots.set.extract_if(.., fires).map(|one_shot| (one_shot.fire, event.clone())));
     }
 
-    /// A watch that fires once is asked for.
+    /// Counts a requested one-shot watch.
     pub fn want_one_shot(&mut self, path: &str, kind: OneShotKind) {
         match self.one_shots.get_mut(path) {
             Some(one_shots) => one_shots.wanted[kind as usize] += 1,
@@ -158,8 +158,8 @@ impl Registry {
         }
     }
 
-    /// Its holder has dropped it. Answers whether the server's watch is of use to nobody any more: it was the last of its kind at this
-    /// path, and no stream is there, whose watch older servers would take away with it.
+    /// Forgets a dropped watch, and returns whether the server's watch can be removed: it was the last of its kind on
+    /// this path, and no stream is there, whose watch older servers would remove too.
     pub fn forget_one_shot(&mut self, path: &str, kind: OneShotKind) -> bool {
         let Some(one_shots) = self.one_shots.get_mut(path) else { return false };
         one_shots.wanted[kind as usize] -= 1;
@@ -172,19 +172,19 @@ impl Registry {
         is_last && (self.wanted.is_empty() || !(is_streamed(false) || is_streamed(true)))
     }
 
-    /// Persistent watches may have missed something.
+    /// Notifies all streams that events may have been missed.
     pub fn gap(&mut self, due: &mut Due) {
         for (_, mailbox) in self.streams.values().flatten() {
             due.readers.extend(put(mailbox, Watched::Gap));
         }
     }
 
-    /// A stream asks the server for a watch.
+    /// Counts a stream's requested watch.
     pub fn want(&mut self, path: &str, kind: StreamKind) {
         *self.wanted.entry((path.to_string(), kind.is_recursive())).or_default() += 1;
     }
 
-    /// Takes a stream out. Answers whether it was the last of its sort at this path.
+    /// Removes a stream, and returns whether it was the last of its kind on this path.
     pub fn forget(&mut self, path: &str, kind: StreamKind, mailbox: &Mailbox<Watched>) -> bool {
         mailbox.close();
         if let Some(list) = self.streams.get_mut(path) {
@@ -203,7 +203,7 @@ impl Registry {
         is_last
     }
 
-    /// The session has ended: streams end, one-shot watches are told so by the loss of their sender.
+    /// On the end of the session: closes the streams, and drops the senders of the one-shot watches.
     pub fn end(&mut self) {
         self.one_shots.clear();
         self.wanted.clear();
@@ -217,7 +217,7 @@ impl Registry {
     }
 }
 
-/// The path itself, and then each one above it.
+/// The path and then each of its ancestors.
 fn upwards(path: &str) -> impl Iterator<Item = &str> {
     std::iter::successors(Some(path), |at| match at.rfind('/')? {
         _ if *at == "/" => None,
@@ -226,7 +226,7 @@ fn upwards(path: &str) -> impl Iterator<Item = &str> {
     })
 }
 
-/// For streams that somebody else feeds, too. Answers with the reader that is to be woken.
+/// Also used for emulated streams. Returns the waker of a waiting consumer.
 #[must_use = "a reader that waits must be woken"]
 pub fn put(mailbox: &Mailbox<Watched>, what: Watched) -> Option<Waker> {
     mailbox.put(what, EVENTS_WAITING_MAX, |last| *last = Watched::Gap)

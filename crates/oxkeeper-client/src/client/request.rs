@@ -1,4 +1,4 @@
-//! A request that is under way, as a future.
+//! The future of a request in flight.
 
 use super::shared::{Answer, Shared};
 use crate::ClientError;
@@ -43,7 +43,7 @@ pub struct Request<T> {
 }
 
 enum Stage<T> {
-    /// Refused before it left; `None` once that is told.
+    /// Rejected before it was sent; `None` once the error has been returned.
     Refused(Option<ClientError>),
     Sent(Sent<T>),
 }
@@ -53,13 +53,13 @@ struct Sent<T> {
     ticket: Ticket,
     answer: Answer,
     reader: ReplyReader<T>,
-    /// Takes the chroot off what the server says.
+    /// Strips the chroot from the result.
     localise: fn(&str, T) -> T,
     chroot: Arc<str>,
     deadline: Option<(Pin<Box<Sleep>>, Duration)>,
 }
 
-/// The fields of a future that are pinned are boxed.
+/// No field needs structural pinning.
 impl<T> Unpin for Request<T> {}
 
 impl<T> Request<T> {
@@ -108,7 +108,7 @@ impl<T> Future for Request<T> {
             Stage::Sent(sent) => sent,
         };
         if let Poll::Ready(reply) = Pin::new(&mut sent.answer).poll(cx) {
-            // The sender is lost only with the task, when its runtime is shut down.
+            // The sender is dropped only if the runtime shuts down.
             let reply = reply.unwrap_or(Err(ClientError::Closed))?;
             let value = sent.reader.read(&reply, &sent.shared.hosts)?;
             return Poll::Ready(Ok((sent.localise)(&sent.chroot, value)));
@@ -117,7 +117,7 @@ impl<T> Future for Request<T> {
         ready!(deadline.as_mut().poll(cx));
         match sent.shared.give_up(sent.ticket, *patience) {
             Some(error) => Poll::Ready(Err(error)),
-            // It came in this moment.
+            // The response has just arrived.
             None => {
                 cx.waker().wake_by_ref();
                 sent.deadline = None;

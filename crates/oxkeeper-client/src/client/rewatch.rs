@@ -1,7 +1,7 @@
-//! Streams of watch events from servers that know only watches that fire once (before 3.6): each is set again when it has fired.
+//! Emulates persistent watches on servers before 3.6, by setting each one-shot watch again after it fires.
 //!
-//! Between an event and the next watch something else may happen. It is found by versions and lists; where more than one change
-//! lies between two looks, the stream says [`Watched::Gap`].
+//! Changes between an event and the next watch are detected from versions and child lists. If several changes lie
+//! between two reads, the stream reports [`Watched::Gap`].
 
 use super::Client;
 use super::mailbox::Mailbox;
@@ -16,19 +16,19 @@ use std::pin::Pin;
 use std::task::Waker;
 use tokio::sync::watch;
 
-/// A node, and perhaps all below it, for one stream.
+/// Watches a node, and optionally its descendants, for one stream.
 #[derive(Clone)]
 struct Rewatch {
-    /// Without a chroot: paths are the server's.
+    /// Has no chroot, so paths are the server's.
     client: Client,
     path: String,
     kind: StreamKind,
     mailbox: Mailbox<Watched>,
-    /// Ends with the stream, or for a child once its parent's list is without it.
+    /// Closes with the stream or, for a child, once its parent no longer lists it.
     stream: watch::Receiver<()>,
 }
 
-/// Sets the first watches; from then on tasks of their own feed the mailbox, until what is answered here is dropped.
+/// Sets the first watches. Background tasks then feed the mailbox until the returned sender is dropped.
 pub async fn start(
     client: &Client,
     path: &str,
@@ -43,20 +43,20 @@ pub async fn start(
     Ok(feeding)
 }
 
-/// The children that are followed, by name. Each is until its sender is dropped.
+/// The watched children by name. Dropping a sender stops that child's task.
 type Followed = BTreeMap<String, watch::Sender<()>>;
 type Growing<'a> = Pin<Box<dyn Future<Output = Result<(Look, Followed), ClientError>> + Send + 'a>>;
 
-/// What stood there when the watches were set.
+/// The node's state when the watches were set.
 struct Look {
     stat: Option<Stat>,
     changed: OneShotWatch,
-    /// Names of children and the watch on the list, for a node that is there and a stream that asks for it.
+    /// The child names and their watch, if the node exists and the stream needs them.
     children: Option<(BTreeSet<String>, OneShotWatch)>,
 }
 
 impl Rewatch {
-    /// Sets the watches and reads what is there. A lost connection only means to ask again.
+    /// Sets the watches and reads the node. Retries after a connection loss.
     async fn look(&self) -> Result<Look, ClientError> {
         loop {
             let (stat, changed) = match self.client.exists_and_watch(&self.path).await {
@@ -71,15 +71,15 @@ impl Rewatch {
                     let children = Some((names.into_iter().collect(), watch));
                     return Ok(Look { stat, changed, children });
                 }
-                // Gone between the two: look again.
+                // The node was deleted between the two reads; retry.
                 Err(error) if error.is(ErrorCode::NoNode) || matches!(error, ClientError::ConnectionLost { .. }) => {}
                 Err(error) => return Err(error),
             }
         }
     }
 
-    /// Looks, and for recursive streams has everything below followed before it returns. What is found below a node that `is_new` was
-    /// created behind it.
+    /// Reads the node and, for a recursive stream, watches all descendants before it returns. If the node `is_new`,
+    /// they are reported as created.
     fn grow(&self, is_new: bool) -> Growing<'_> {
         Box::pin(async move {
             let (look, mut followed) = (self.look().await?, Followed::new());
@@ -88,8 +88,8 @@ impl Rewatch {
         })
     }
 
-    /// Until the stream or the session ends. A child that is deleted is waited for as long as its parent's list has it: it may have been
-    /// created again before the parent has looked.
+    /// Runs until the stream or the session ends. A deleted child stays watched while its parent lists it, because it
+    /// may be recreated before the parent is read again.
     fn follow(self, first: Look, mut followed: Followed) -> Pin<Box<dyn Future<Output = ()> + Send>> {
         Box::pin(async move {
             let (mut look, mut stream) = (first, self.stream.clone());
@@ -101,7 +101,7 @@ impl Rewatch {
                     }
                 };
                 let fired = tokio::select! {
-                    // What has happened is told before the end.
+                    // Deliver a pending event before stopping.
                     biased;
                     fired = &mut look.changed => fired,
                     fired = listed => fired,
@@ -128,7 +128,7 @@ impl Rewatch {
         put(&self.mailbox, what).into_iter().for_each(Waker::wake);
     }
 
-    /// Says what has fired, and whether there may have been more.
+    /// Reports the event, and a gap if other changes may have been missed.
     fn report(&self, event: WatchEvent, before: &Look, now: &Look) {
         let is_list = event.kind == EventType::NodeChildrenChanged;
         if !is_list || self.kind == StreamKind::Children {
@@ -150,7 +150,7 @@ impl Rewatch {
         }
     }
 
-    /// For recursive streams: children that are not `followed` yet get watches of their own, and those that are gone lose theirs.
+    /// For recursive streams: starts watching new children, and stops watching deleted ones.
     async fn follow_listed(&self, followed: &mut Followed, look: &Look, are_new: bool) -> Result<(), ClientError> {
         if !self.kind.is_recursive() {
             return Ok(());

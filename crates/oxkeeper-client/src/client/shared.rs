@@ -1,7 +1,7 @@
-//! What all clones of a client share with the task of its connection: the session, who waits for which answer, and the watches.
+//! The state that a client's clones share with its connection task: the session, the pending requests and the watches.
 //!
-//! One lock. Whoever makes a request puts it into the session under that lock, so requests leave in the order of the calls that made
-//! them; the task sends what is there, takes what comes, and hands it out. Must not know sockets.
+//! Requests enter the session under one lock, so they are sent in call order. The task does all I/O; this module has no
+//! sockets.
 
 use super::due::{Asker, Due};
 use super::mailbox::{Inbox, Mailbox};
@@ -17,23 +17,23 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 use tokio::sync::{Notify, oneshot};
 
-/// States kept for a stream that nobody reads; then the last one is replaced.
+/// The limit on a stream's unread states. Beyond it, the last one is replaced.
 const STATES_WAITING_MAX: usize = 64;
-/// The same for events of all sorts.
+/// The same limit for an event stream.
 const EVENTS_WAITING_MAX: usize = 1 << 16;
 
 pub type Answer = oneshot::Receiver<Result<Reply, ClientError>>;
 
 pub struct Shared {
     inner: Mutex<Inner>,
-    /// For the task: there is something to send, or the session has ended.
+    /// Wakes the task when there is output, or the session has ended.
     pub wake: Notify,
     started: Instant,
-    /// For messages.
+    /// For error messages.
     pub hosts: String,
-    /// How long a request waits for its answer, a missing connection included.
+    /// How long a request waits for its response, including time spent disconnected.
     request_timeout: Duration,
-    /// Requests do not wait for a connection once every server has been tried in vain.
+    /// Requests fail instead of waiting for a connection once every server has been tried.
     is_impatient: bool,
 }
 
@@ -43,7 +43,7 @@ pub struct Inner {
     waiting: HashMap<Ticket, Waiting, RandomState>,
     next_ticket: u64,
     states: Vec<Mailbox<SessionState>>,
-    /// Of those who want to know everything.
+    /// The subscribers to all events.
     events: Vec<Mailbox<Event>>,
     /// Why the last attempt to connect failed.
     pub last_failure: String,
@@ -78,7 +78,7 @@ impl Shared {
     }
 
     pub fn lock(&self) -> MutexGuard<'_, Inner> {
-        // A panic elsewhere is reported there; nothing in here is left half done by one.
+        // The thread that panicked reports it, and the state is still consistent.
         self.inner.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -86,12 +86,12 @@ impl Shared {
         Millis(self.started.elapsed().as_millis() as i64)
     }
 
-    /// The point in time that `now` would give as `millis`; nothing before the client was made.
+    /// The instant at which `now` returns `millis`, but not before the client was created.
     pub fn instant(&self, millis: Millis) -> Instant {
         self.started + Duration::from_millis(millis.0.max(0) as u64)
     }
 
-    /// Queues a request; a watch counts from its answer on.
+    /// Queues a request. Its watch is registered when the response arrives.
     pub fn submit(&self, request: Request, watch: Option<NewWatch>) -> Result<(Ticket, Answer), ClientError> {
         let sent = self.lock().submit(request, watch, self.now())?;
         self.wake.notify_one();
@@ -111,13 +111,13 @@ impl Shared {
         Ok(Some((ticket, answer)))
     }
 
-    /// A request that nobody waits for. Where it cannot be sent any more there is nothing it could do.
+    /// Queues a request and ignores its result. If the session has ended, it is no longer needed.
     pub fn submit_silently(&self, request: Request) {
         let _ = self.submit(request, None);
     }
 
-    /// A stream ends; its watch is taken back if it was the last of its sort. The lock is held from the count to the request: a watch
-    /// that another asks for meanwhile stands behind it.
+    /// Removes a stream, and the server's watch if it was the last of its kind. The lock is held until the removal is
+    /// queued, so that a concurrent request for the same watch is sent after it.
     pub fn forget_stream(&self, path: &str, kind: StreamKind, mailbox: &Mailbox<Watched>, is_fed: bool) {
         let mut inner = self.lock();
         if inner.registry.forget(path, kind, mailbox) && !is_fed {
@@ -125,8 +125,8 @@ impl Shared {
         }
     }
 
-    /// As [`Shared::forget_stream`], for a watch that fires once. Until its request `is_answered`, the server may come to have one that
-    /// nobody knows of yet.
+    /// Like [`Shared::forget_stream`], for a one-shot watch. Until its request `is_answered`, the server may have a
+    /// watch that the session has not recorded.
     pub fn forget_one_shot(&self, path: &str, kind: OneShotKind, is_answered: bool) {
         let mut inner = self.lock();
         if inner.registry.forget_one_shot(path, kind) {
@@ -139,22 +139,22 @@ impl Shared {
 
     fn take_back(&self, mut inner: MutexGuard<Inner>, path: &str, watcher_type: i32) {
         if !inner.session.state().is_connected() {
-            // The server forgets them with the connection.
+            // The server drops watches with the connection.
             inner.session.forget_watches(watcher_type, path);
         } else if !inner.registry.keeps_watches {
-            // Nobody waits for the answer: see `submit_silently`.
+            // The result is ignored, as in `submit_silently`.
             let _ = inner.submit(call::remove_watches(path, watcher_type).request, None, self.now());
             drop(inner);
             self.wake.notify_one();
         }
     }
 
-    /// The caller waits no longer. The answer may have come already.
+    /// Times out a request, unless its response has already arrived.
     pub fn give_up(&self, ticket: Ticket, after: Duration) -> Option<ClientError> {
         self.lock().give_up(ticket, after).map(|(_, error)| error)
     }
 
-    /// Runs a step of the session, and hands out what it says.
+    /// Runs a step of the session and delivers its outcomes.
     pub fn step<R>(&self, step: impl FnOnce(&mut Session, Millis) -> R) -> R {
         let mut due = Due::default();
         let mut guard = self.lock();
@@ -168,7 +168,7 @@ impl Shared {
         result
     }
 
-    /// Ends what has waited for too long.
+    /// Times out overdue requests.
     pub fn expire(&self) {
         let mut inner = self.lock();
         let (timeout, now) = (self.request_timeout, self.now());
@@ -176,19 +176,19 @@ impl Shared {
         let late: Vec<Ticket> = inner.waiting.iter().filter(|(_, waiting)| is_late(waiting)).map(|(t, _)| *t).collect();
         for ticket in late {
             if let Some((answer, error)) = inner.give_up(ticket, timeout) {
-                // Whoever dropped the future does not want to know.
+                // The future may have been dropped.
                 let _ = answer.send(Err(error));
             }
         }
     }
 
-    /// Ends without a word to the server: the session lives on there until its timeout.
+    /// Stops without notifying the server, where the session remains until it expires.
     pub fn abandon(&self) {
         self.step(|session, _| session.abandon(SessionState::Closed));
         self.wake.notify_one();
     }
 
-    /// A stream of states that begins with the one of now.
+    /// A stream of states that begins with the current one.
     pub fn states(&self) -> Inbox<SessionState> {
         let mailbox = Mailbox::default();
         let mut inner = self.lock();
@@ -206,7 +206,7 @@ impl Shared {
         self.lock().states.retain(|other| !other.is(mailbox));
     }
 
-    /// A stream of all events that begins with the state of now.
+    /// A stream of all events that begins with the current state.
     pub fn events(&self) -> Inbox<Event> {
         let mailbox = Mailbox::default();
         let mut inner = self.lock();
@@ -224,7 +224,7 @@ impl Shared {
         self.lock().events.retain(|other| !other.is(mailbox));
     }
 
-    /// No server was reachable: what waits for one fails, for those who have asked for that.
+    /// No server was reachable: an impatient client fails its waiting requests.
     pub fn on_unreachable(&self) {
         if !self.is_impatient {
             return;
@@ -237,7 +237,7 @@ impl Shared {
             {
                 let after_ms = (self.now() - waiting.since).0;
                 let (hosts, last) = (self.hosts.clone(), inner.last_failure.clone());
-                // Whoever dropped the future does not want to know.
+                // The future may have been dropped.
                 let _ = waiting.answer.send(Err(ClientError::Unreachable { hosts, after_ms, last }));
             }
         }
@@ -273,7 +273,7 @@ impl Inner {
         receiver
     }
 
-    /// An answer that still comes may leave a watch: it stays with the session, and nobody hears of it.
+    /// A late response may still set a watch. The session keeps it, without a receiver.
     fn give_up(&mut self, ticket: Ticket, after: Duration) -> Option<(Asker, ClientError)> {
         let Waiting { answer, op, path, .. } = self.waiting.remove(&ticket)?;
         let never_sent = self.session.withdraw(ticket);

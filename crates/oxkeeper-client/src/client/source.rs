@@ -13,7 +13,7 @@ use tokio::time::timeout;
 const REFRESH_TIMEOUT: Duration = Duration::from_secs(30);
 
 pub struct Source {
-    /// `None` before a service has been found for the first time.
+    /// `None` until the first SRV lookup has succeeded.
     hosts: Option<Hosts>,
     service: Option<Service>,
     /// Results of the background lookups, which end when this is dropped.
@@ -42,8 +42,7 @@ impl Source {
         }
     }
 
-    /// The server to try, and how many milliseconds to wait first. `Err` says why none is known; `limit` is how long a service may take
-    /// to be found.
+    /// Returns the next server and the milliseconds to wait first, or why none is known. `limit` bounds an SRV lookup.
     pub async fn next(&mut self, limit: Duration) -> Result<(Server, i64), String> {
         if let (Some(hosts), Ok(true)) = (&mut self.hosts, self.refreshed.has_changed()) {
             let found = self.refreshed.borrow_and_update();
@@ -59,7 +58,7 @@ impl Source {
                     Some(hosts) => hosts.replace(found),
                     None => self.hosts = Some(Hosts::in_order(found)),
                 },
-                // What was known may be right still.
+                // The previous list may still be valid.
                 Err(why) if self.hosts.is_none() => return Err(why),
                 Err(_) => {}
             }
@@ -72,7 +71,7 @@ impl Source {
         self.hosts.as_ref().is_some_and(Hosts::is_between_rounds)
     }
 
-    /// The list as it stands.
+    /// The current server list.
     pub fn hosts(&mut self) -> &mut Hosts {
         self.hosts.as_mut().expect("asked for behind a connection only")
     }
@@ -88,8 +87,8 @@ impl Service {
         }
     }
 
-    /// At least one, those with the lowest priority number first, and among the same at random. Weights are not looked at, as they are not
-    /// by Java's client (`DnsSrvHostProvider`), which takes all alike.
+    /// Returns at least one server, by ascending priority and shuffled within each. Weights are ignored, as in Java's
+    /// `DnsSrvHostProvider`.
     async fn find(&self, limit: Duration) -> Result<Vec<Server>, String> {
         let name = &self.name;
         let mut found = match timeout(limit, self.lookup.lookup(name)).await {

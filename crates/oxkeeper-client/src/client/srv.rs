@@ -1,4 +1,4 @@
-//! Servers by a name of a service: SRV records (RFC 2782), looked up by a hook. The default one asks DNS.
+//! Server discovery through SRV records (RFC 2782). The resolver is pluggable, and queries DNS by default.
 
 use std::future::Future;
 use std::io;
@@ -48,7 +48,7 @@ pub trait SrvLookup: Send + Sync + 'static {
 /// ```
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Dns {
-    /// `None` for what the system says.
+    /// `None` uses the system's name servers.
     #[cfg_attr(not(feature = "dns-srv"), expect(dead_code, reason = "only who asks needs to know whom"))]
     server: Option<std::net::SocketAddr>,
 }
@@ -91,7 +91,7 @@ impl SrvLookup for Dns {
             let found = builder.build().map_err(io::Error::other)?.srv_lookup(name).await.map_err(io::Error::other)?;
             let record = |data: &RData| match data {
                 RData::SRV(srv) => Some(SrvRecord {
-                    // The dot at the end of a full name is nothing that other resolvers like.
+                    // Some resolvers reject the trailing dot of a fully qualified name.
                     host: srv.target.to_utf8().trim_end_matches('.').to_string(),
                     port: srv.port,
                     priority: srv.priority,

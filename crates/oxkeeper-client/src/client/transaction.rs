@@ -1,4 +1,4 @@
-//! Several operations in one request: writes that are done all or not at all, and reads that are each answered.
+//! Several operations in one request: atomic writes, or independent reads.
 
 use super::request::Request;
 use super::{Client, NodeOptions, local};
@@ -13,7 +13,7 @@ use std::future::Future;
 use std::pin::Pin;
 use std::task::{Context, Poll};
 
-/// One write, with a path as the server knows it.
+/// One write, with the chroot applied to its path.
 #[derive(Clone, Debug)]
 enum Write {
     Create { path: String, data: Vec<u8>, options: NodeOptions },
@@ -72,7 +72,7 @@ impl Write {
 pub struct Transaction {
     client: Client,
     writes: Vec<Write>,
-    /// The first path that cannot be one.
+    /// The error for the first invalid path.
     wrong: Option<ClientError>,
 }
 
@@ -128,7 +128,7 @@ impl Transaction {
 #[must_use = "the transaction is sent anyway; await it to learn whether it succeeded"]
 pub struct Committing {
     request: Request<Vec<MultiResult>>,
-    /// For messages.
+    /// For error messages.
     named: Vec<(OpCode, String)>,
 }
 
@@ -224,7 +224,7 @@ fn read_answers(results: Vec<MultiResult>) -> Vec<ReadAnswer> {
         MultiResult::GetData { data, stat } => ReadAnswer::Data(data.unwrap_or_default(), stat),
         MultiResult::GetChildren { names } => ReadAnswer::Children(names),
         MultiResult::Error(code) => ReadAnswer::Error(code),
-        // A server that answers a read with a write makes no sense.
+        // A write result is invalid in a multiRead.
         _ => ReadAnswer::Error(oxkeeper_types::ErrorCode::MarshallingError.number()),
     };
     results.into_iter().map(answer).collect()

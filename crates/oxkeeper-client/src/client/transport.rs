@@ -1,4 +1,4 @@
-//! How a client reaches a server: TCP, unless the program brings something else, such as TLS.
+//! The transport to a server: TCP by default, or a custom one such as TLS.
 
 use std::future::Future;
 use std::io;

@@ -1,4 +1,4 @@
-//! What takes more than one request: asking again over a lost connection, and deleting what has children.
+//! Operations that need several requests: retries after a connection loss, and recursive deletion.
 
 use super::Client;
 use crate::{ClientError, ErrorCode};

@@ -1,4 +1,4 @@
-//! Watches as values: one event, or a stream of them.
+//! Watch handles: a future for one event, or a stream of events.
 
 use super::mailbox::{Inbox, Mailbox};
 use super::registry::{NewWatch, OneShotKind, StreamKind, Watched};
@@ -22,10 +22,10 @@ use tokio::sync::{oneshot, watch};
 pub struct OneShotWatch {
     fired: oneshot::Receiver<WatchEvent>,
     client: Client,
-    /// As the server knows it.
+    /// Includes the chroot.
     path: String,
     kind: OneShotKind,
-    /// The read that leaves the watch has been answered.
+    /// The read that sets the watch has its response.
     is_answered: bool,
 }
 
@@ -79,7 +79,7 @@ impl<T> Future for WatchRequest<T> {
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context) -> Poll<Self::Output> {
         Pin::new(&mut self.request).poll(cx).map(|result| {
             let mut watch = self.watch.take();
-            // The answer to a request that was given up may come yet.
+            // The response to a request that timed out may still arrive.
             let is_answered = !matches!(result, Err(ClientError::Timeout { .. }));
             watch.iter_mut().for_each(|watch| watch.is_answered = is_answered);
             Ok((result?, watch.expect("a future is not polled once it is done")))
@@ -124,7 +124,7 @@ impl Watch {
         match stream.client.submit(call, Some(new), |_, ()| ()).await {
             Ok(()) => Ok(stream),
             Err(error) if error.is(ErrorCode::Unimplemented) => {
-                // Older than 3.6: it knows watches that fire once, and has ended the connection over the question.
+                // A server before 3.6 has only one-shot watches, and has closed the connection over this request.
                 stream.fed = Some(rewatch::start(&stream.client, &stream.path, kind, &mailbox).await?);
                 Ok(stream)
             }
@@ -161,11 +161,11 @@ impl IntoFuture for Watch {
 #[derive(Debug)]
 pub struct WatchStream {
     client: Client,
-    /// As the server knows it.
+    /// Includes the chroot.
     path: String,
     kind: StreamKind,
     events: Inbox<Watched>,
-    /// What feeds it where the server has no persistent watch for it.
+    /// Keeps the emulation running on a server without persistent watches.
     fed: Option<watch::Sender<()>>,
 }
 

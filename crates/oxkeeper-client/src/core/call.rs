@@ -39,7 +39,7 @@ pub struct Reply {
     pub body: Bytes,
 }
 
-/// What most requests have beside their path, so that the body grows once at most.
+/// Room for the other fields of most requests, so that the body is reallocated at most once.
 const FIELDS_BYTES: usize = 40;
 
 type Decode<T> = fn(&mut Reader) -> Result<T, DecodeError>;
@@ -48,7 +48,7 @@ type Decode<T> = fn(&mut Reader) -> Result<T, DecodeError>;
 pub struct Call<T> {
     pub request: Request,
     decode: Decode<T>,
-    /// A code that is an answer rather than a failure, with the value it stands for.
+    /// An error code that is a valid result, with the value to return for it.
     absent: Option<(ErrorCode, fn() -> T)>,
 }
 
@@ -65,7 +65,7 @@ impl<T> Call<T> {
         }
         self
     }
-    /// The same request, its answer read in another way.
+    /// The same request with another decoder.
     pub(crate) fn decoded<U>(self, decode: Decode<U>) -> Call<U> {
         Call { request: self.request, decode, absent: None }
     }
@@ -144,7 +144,7 @@ pub fn create(path: &str, data: Option<&[u8]>, acl: &[Acl], mode: CreateMode) ->
 pub fn create2(path: &str, data: Option<&[u8]>, acl: &[Acl], mode: CreateMode) -> Call<(String, Stat)> {
     Call::new(create_op(mode), path, |w| create_body(path, data, acl, mode).write(w), text_and_stat)
 }
-/// The operation that creates a node of this mode and answers with its stat; those with a TTL have [`create_ttl`].
+/// The operation that creates a node of this mode and returns its stat. TTL modes use [`create_ttl`].
 pub(crate) fn create_op(mode: CreateMode) -> OpCode {
     if mode == CreateMode::Container { OpCode::CreateContainer } else { OpCode::Create2 }
 }

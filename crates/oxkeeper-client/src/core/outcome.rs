@@ -1,4 +1,4 @@
-//! What a session says to its owner: states, answers, events, and what a server did wrong.
+//! The outputs of a session: states, responses, events and protocol violations.
 
 use super::call::Reply;
 use crate::ClientError;

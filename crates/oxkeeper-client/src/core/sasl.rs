@@ -32,7 +32,7 @@ pub trait Sasl: Send {
     fn answer(&mut self, challenge: &[u8]) -> Result<Option<Vec<u8>>, String>;
 }
 
-/// What the session keeps of it: shows nothing of its secrets.
+/// Wraps the mechanism so that `Debug` shows none of its secrets.
 pub(super) struct Mechanism(pub Box<dyn Sasl>);
 
 impl fmt::Debug for Mechanism {

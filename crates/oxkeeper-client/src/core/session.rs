@@ -18,9 +18,9 @@ use std::collections::VecDeque;
 pub const REQUESTS_WAITING_MAX: usize = 1 << 20;
 /// The default of `jute.maxbuffer`, in bytes.
 pub const REQUEST_BYTES_MAX: usize = 0xfffff;
-/// Bytes of a request's header.
+/// The size of a request header.
 const HEADER_BYTES: usize = 8;
-/// Bytes: the longest frame taken from a server.
+/// The largest frame accepted from a server, in bytes.
 const FRAME_BYTES_MAX: usize = 256 << 20;
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -45,7 +45,7 @@ impl Default for SessionOptions {
 #[derive(Debug)]
 struct InFlight {
     xid: Xid,
-    /// `None` for what the session sends of its own accord.
+    /// `None` for the session's own requests.
     ticket: Option<Ticket>,
     op: OpCode,
     path: String,
@@ -53,12 +53,12 @@ struct InFlight {
     sent: Millis,
 }
 
-/// A SASL exchange that is under way.
+/// A SASL exchange in progress.
 #[derive(Debug)]
 struct Exchange {
-    /// Of the token that is unanswered.
+    /// The xid of the token in flight.
     xid: Xid,
-    /// The state that it leads to.
+    /// The state after a successful exchange.
     next: SessionState,
 }
 
@@ -68,13 +68,13 @@ pub struct Session {
     state: SessionState,
     id: SessionId,
     password: Password,
-    /// What the server granted; 0 before the first handshake.
+    /// The negotiated timeout; 0 before the first handshake.
     timeout_ms: i32,
     last_zxid: Zxid,
     next_xid: i32,
-    /// Accepted while there was no connection, in order.
+    /// Requests queued while disconnected, in order.
     waiting: VecDeque<(Ticket, Request)>,
-    /// Sent and unanswered, in the order of sending. Reserved xids wait in the lists below.
+    /// Requests in flight, in send order. Those with reserved xids are in the lists below.
     in_flight: VecDeque<InFlight>,
     pings: VecDeque<InFlight>,
     auths: VecDeque<InFlight>,
@@ -86,7 +86,7 @@ pub struct Session {
     pub(crate) restores_watches: bool,
     sasl: Option<Mechanism>,
     exchange: Option<Exchange>,
-    /// The scheme that the server has not taken, and why, for messages.
+    /// The rejected scheme and the reason, for error messages.
     refused: String,
     /// `None` until they have been read on this connection.
     keeper_flags: Option<Flags>,
@@ -96,15 +96,15 @@ pub struct Session {
     outcomes: Vec<Outcome>,
     last_sent: Millis,
     last_heard: Millis,
-    /// When the latest of what the server has answered was sent: the session lived then, at the server's side, too.
+    /// When the latest request with a response was sent. The server considered the session alive at that time.
     proven: Millis,
     /// The timeout last granted by a server with a quorum; `None` until one has confirmed the session.
     quorum_timeout_ms: Option<i32>,
-    /// The session was known to a quorum at some time; what only a read-only server gave means nothing elsewhere.
+    /// A quorum has confirmed the session. One that a read-only server created is invalid on other servers.
     is_global: bool,
     /// The last transaction seen before the watches were registered again.
     seen_before: Zxid,
-    /// For messages.
+    /// For error messages.
     host: String,
 }
 
@@ -239,7 +239,7 @@ impl Session {
         for entry in lists.into_iter().flat_map(|list| list.drain(..)) {
             let Some(ticket) = entry.ticket else { continue };
             let result = if entry.op == OpCode::CloseSession {
-                // The server closes the connection behind its answer; losing that answer changes nothing.
+                // The server closes the connection after its response, so losing that response is harmless.
                 Ok(Reply { zxid: self.last_zxid, error: 0, body: Bytes::new() })
             } else {
                 let host = self.host.clone();
@@ -298,7 +298,7 @@ impl Session {
         if request.op == OpCode::Auth {
             self.credentials.push((request.path.clone(), request.body.clone()));
             if !self.state.is_connected() {
-                // The handshake sends it, and this ticket is answered by it.
+                // The credentials are sent after the handshake, which completes this ticket.
                 self.waiting.push_back((ticket, request));
                 return Ok(());
             }
@@ -432,7 +432,7 @@ impl Session {
         self.greet(now);
     }
 
-    /// Goes on with the SASL exchange that leads to the state `next`.
+    /// Continues the SASL exchange, which ends in the state `next`.
     fn send_token(&mut self, token: Result<Option<Vec<u8>>, String>, next: SessionState, now: Millis) {
         self.exchange = None;
         match token {
@@ -470,7 +470,7 @@ impl Session {
         self.end(SessionState::AuthFailed);
     }
 
-    /// What goes first on a new connection: credentials, then watches, then what has waited (reference
+    /// Sends credentials, watches and then the queued requests on a new connection (ZooKeeper's
     /// `ClientCnxn.SendThread.primeConnection`).
     fn greet(&mut self, now: Millis) {
         let waiting = std::mem::take(&mut self.waiting);
@@ -592,7 +592,7 @@ impl Session {
         }
     }
 
-    /// Enters a final state: all that waits fails with its reason.
+    /// Enters a final state, and fails all pending requests with its reason.
     fn end(&mut self, state: SessionState) {
         if self.state.is_final() {
             return;

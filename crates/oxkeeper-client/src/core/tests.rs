@@ -1,4 +1,4 @@
-//! The session without a socket: what goes out, what an answer does, what a reconnect sends again.
+//! Session tests without a socket: requests, responses, and what is resent after a reconnect.
 
 use super::call::{self, Reply};
 use super::hosts::{ConnectString, Hosts, Servers};
@@ -83,7 +83,7 @@ fn answers_are_matched_in_order() {
     s.submit(Ticket(1), call::delete("/a", -1).request, Millis(2)).unwrap();
     s.submit(Ticket(2), call::get_data("/b", true).request, Millis(2)).unwrap();
     assert_eq!(headers(&s.take_output()), [(1, 2), (2, 4)]);
-    // Cut anywhere: frames are put together again.
+    // Frames are reassembled wherever the input is split.
     let bytes = [answer(1, 5, -101, &[]), answer(2, 5, 0, b"body")].concat();
     s.on_bytes(&bytes[..7], Millis(3)).unwrap();
     s.on_bytes(&bytes[7..], Millis(3)).unwrap();
@@ -208,7 +208,7 @@ fn a_server_that_owes_an_answer_for_a_third_of_the_timeout_is_stuck() {
     s.submit(Ticket(1), call::sync("/").request, Millis(100)).unwrap();
     assert!(!s.is_stuck(Millis(1099)));
     assert!(s.is_stuck(Millis(1100)));
-    // Whoever says anything is at work.
+    // Any input shows that the server is alive.
     s.on_bytes(&event(EventType::NodeCreated, "/a"), Millis(1000)).unwrap();
     assert!(!s.is_stuck(Millis(1999)));
     s.on_bytes(&answer(1, 5, 0, &framed(|w| w.string("/"))[4..]), Millis(1500)).unwrap();
@@ -321,7 +321,7 @@ fn messages_say_what_to_do() {
     );
 }
 
-/// Asks for the password twice, and is content with that.
+/// A mechanism that sends the password twice and then completes.
 struct Twice {
     asked: usize,
 }

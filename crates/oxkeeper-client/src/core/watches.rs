@@ -9,7 +9,7 @@ use std::collections::HashMap;
 
 /// The maximum bytes of paths per `setWatches2` request (ZooKeeper's `ClientCnxn.SET_WATCHES_MAX_LENGTH`).
 pub const SET_WATCHES_BYTES_MAX: usize = 128 * 1024;
-/// Bytes of such a packet beside its paths: header, zxid and the lengths of five lists.
+/// The size of such a packet without its paths: header, zxid and the lengths of five lists.
 const PACKET_BYTES: usize = 36;
 
 /// The kind of a registered watch.
@@ -32,13 +32,13 @@ impl WatchKind {
     }
 }
 
-/// By path, a bit for each kind that is there. The hash is the same in every run: nothing here depends on chance.
+/// A bit for each registered kind, by path. The hash seed is fixed, to keep the session deterministic.
 type Kinds = HashMap<String, u8, FixedState>;
 
 /// The watches of one client.
 #[derive(Clone, Debug, Default)]
 pub struct Watches {
-    /// Those that an event uses up, apart from the others: who has none of them looks nothing up when one comes.
+    /// One-shot watches are kept separately, so that a client without any skips the lookup for each event.
     once: Kinds,
     lasting: Kinds,
 }
@@ -55,7 +55,7 @@ fn remove(map: &mut Kinds, kinds: &[WatchKind], path: &str) {
     }
 }
 
-/// What removeWatches means by this number.
+/// The kinds that this removeWatches type covers.
 fn kinds_of_type(watcher_type: i32) -> &'static [WatchKind] {
     match watcher_type {
         1 => &[WatchKind::Child],
@@ -110,7 +110,7 @@ impl Watches {
         kinds_of_type(watcher_type).iter().any(|kind| self.has(*kind, path))
     }
 
-    /// What goes on the wire does not depend on a hash.
+    /// Sorted, so that requests do not depend on hash order.
     fn sorted(&self, kind: WatchKind) -> Vec<&str> {
         let of_kind = self.of(kind).iter().filter(|(_, kinds)| **kinds & bits(&[kind]) != 0);
         let mut paths: Vec<&str> = of_kind.map(|(path, _)| path.as_str()).collect();

@@ -1,5 +1,5 @@
-//! What every example does around its story: reads the arguments, makes a directory of its own for this run and takes it away at
-//! the end, and tells by the exit code how it went. Nothing of this is needed to use the client.
+//! Scaffolding for the examples: parses the arguments, creates and removes a parent node for the run, and sets the exit
+//! status. None of it is needed to use the client.
 
 use oxkeeper_client::{Client, ClientError, CreateMode};
 use std::fmt::Display;
@@ -9,24 +9,24 @@ use std::time::Duration;
 /// The servers of `cargo run -- quickstart`.
 const QUICK_START: &str = "127.0.0.1:2181,127.0.0.1:2182,127.0.0.1:2183";
 
-/// Where a story is told.
+/// The environment of an example.
 #[derive(Clone)]
 pub struct Stage {
     /// A connect string: the first argument.
     pub servers: String,
-    /// The directory of this run, so that several can run beside each other.
+    /// The parent node of this run, so that several runs can share an ensemble.
     pub dir: String,
     pause: Duration,
 }
 
 impl Stage {
-    /// Time to read, to look at the nodes and to stop a server: the second argument, in seconds.
+    /// Pauses for the seconds in the second argument, which leaves time to inspect nodes or stop a server.
     pub async fn pause(&self) {
         tokio::time::sleep(self.pause).await;
     }
 }
 
-/// Tells the story called `name`, with exit code 1 where it comes to an error.
+/// Runs the example `name`. The exit status is 1 after an error.
 pub async fn play<E: Display + From<ClientError>>(
     name: &str,
     story: impl AsyncFnOnce(Stage) -> Result<(), E>,
@@ -57,7 +57,7 @@ async fn on_stage<E: From<ClientError>>(
     told.and(Ok(tidied?))
 }
 
-/// The exit code, and on stderr what went wrong.
+/// Prints any error to stderr, and returns the exit status.
 pub fn end<E: Display>(name: &str, result: Result<(), E>) -> ExitCode {
     match result {
         Ok(()) => ExitCode::SUCCESS,

@@ -1,7 +1,8 @@
-//! The task behind a cache: hears what has changed, reads it, and says whether all that was heard is read.
+//! The cache's background task: it receives watch events, reads the changed nodes, and reports whether the cache is
+//! current.
 //!
-//! An event only tells that something was there to be seen; what is known comes from reading, so that what happens several times at once
-//! is read once. Everything is read anew behind a gap.
+//! An event only marks a node as changed. The data comes from reads, so a burst of changes costs one read. After a gap,
+//! everything is read again.
 
 use super::shared::Shared;
 use super::{CacheState, Extent};
@@ -16,13 +17,13 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::sleep;
 
-/// Nodes in one request: at the reference's limit of about a mebibyte each, less than half of what the client takes in one answer.
+/// At ZooKeeper's limit of about 1 MiB per node, a response is under half of the client's frame limit.
 const NODES_PER_READ: usize = 100;
-/// Requests on their way at once.
+/// The limit on requests in flight.
 const READS_AT_ONCE: usize = 8;
-/// Before what could not be asked is asked again.
+/// The delay before a request that could not be queued is retried.
 const PAUSE: Duration = Duration::from_millis(10);
-/// Events that are taken together, at most.
+/// The limit on events per batch.
 const EVENTS_PER_TURN: usize = 4096;
 
 pub struct Keeper {
@@ -31,18 +32,18 @@ pub struct Keeper {
     path: String,
     extent: Extent,
     due: Due,
-    /// With a server that has a quorum.
+    /// Connected to a server with a quorum.
     connected: bool,
-    /// The server is older than 3.6, and knows no reads of several nodes.
+    /// The server is older than 3.6 and has no multiRead.
     one_by_one: bool,
 }
 
-/// What must be read before the cache is whole.
+/// What must be read before the cache is current.
 #[derive(Debug, Default)]
 struct Due {
     everything: bool,
     paths: BTreeSet<String>,
-    /// Any answer: behind the first one of a connection it is known whether the watches have missed something.
+    /// Any response is needed: the first one on a connection shows whether the watches have missed events.
     answer: bool,
 }
 
@@ -52,7 +53,7 @@ impl Due {
     }
 }
 
-/// What a turn begins with.
+/// The input that starts a batch.
 enum Heard {
     Of(Option<Watched>),
     State(Option<SessionState>),
@@ -64,7 +65,7 @@ impl Keeper {
         Keeper { shared, client, path, extent, due: Due::default(), connected: false, one_by_one: false }
     }
 
-    /// Until the session ends, or the server refuses what is asked.
+    /// Runs until the session ends or the server rejects a request.
     pub async fn run(mut self) {
         let mut states = self.client.state();
         let error = loop {
@@ -96,7 +97,7 @@ impl Keeper {
         Ok(stream)
     }
 
-    /// As long as the stream goes on.
+    /// Runs until the stream ends.
     async fn keep(&mut self, mut stream: WatchStream, states: &mut StateStream) -> Result<(), ClientError> {
         loop {
             for _ in 0..EVENTS_PER_TURN {
@@ -129,8 +130,8 @@ impl Keeper {
         }
     }
 
-    /// The stream is at its end: with the session, or where it was fed by reads of which one was refused. Then it is set again, and the
-    /// server says why.
+    /// The stream has ended, with the session or because a read of its emulation was rejected. In the second case the
+    /// watch is set again, which returns the server's error.
     async fn ended(&self) -> Result<(), ClientError> {
         match self.client.current_state().is_final() {
             true => Err(self.client.ended().await),
@@ -138,7 +139,7 @@ impl Keeper {
         }
     }
 
-    /// False where nothing more will be heard.
+    /// Returns false if the input has ended.
     fn note(&mut self, heard: Heard) -> bool {
         match heard {
             Heard::Of(Some(Watched::Event(event))) => {
@@ -161,7 +162,7 @@ impl Keeper {
         true
     }
 
-    /// Reads what is due, until the state of the session changes. False where nothing more will be heard.
+    /// Reads the pending nodes until the session state changes. Returns false if the input has ended.
     async fn read_due(&mut self, states: &mut StateStream) -> Result<bool, ClientError> {
         let due = take(&mut self.due);
         let result = tokio::select! {
@@ -171,12 +172,12 @@ impl Keeper {
         };
         match result {
             Ok(Ok(())) => return Ok(true),
-            // Others of this client have asked too much at once.
+            // Other users of this client have filled its request queue.
             Ok(Err(ClientError::TooManyRequests { .. })) => sleep(PAUSE).await,
             Ok(Err(error)) if !error.is_of_the_connection() => return Err(error),
             _ => {}
         }
-        // What is left of it is read with the rest.
+        // The unfinished reads join the next batch.
         self.due.everything |= due.everything;
         self.due.answer |= due.answer;
         self.due.paths.extend(due.paths);
@@ -199,7 +200,7 @@ impl Keeper {
         }
     }
 
-    /// One level after another, from the root down.
+    /// Reads the subtree breadth first.
     async fn read_everything(&mut self) -> Result<(), ClientError> {
         let mut level = vec![self.path.clone()];
         while !level.is_empty() {
@@ -212,7 +213,7 @@ impl Keeper {
         Ok(())
     }
 
-    /// Answers with those that have children; that others have none any more is noted.
+    /// Returns the nodes that have children, and removes the cached children of the others.
     async fn read_nodes(&mut self, paths: &[String]) -> Result<Vec<String>, ClientError> {
         let (shared, mut parents) = (self.shared.clone(), Vec::new());
         self.read(paths, Read::Node, |path, answer| match answer {
@@ -230,7 +231,7 @@ impl Keeper {
         Ok(parents)
     }
 
-    /// Answers with the paths of all children.
+    /// Returns the paths of all children.
     async fn read_lists(&mut self, parents: &[String]) -> Result<Vec<String>, ClientError> {
         let (shared, mut below) = (self.shared.clone(), Vec::new());
         self.read(parents, Read::Children, |path, answer| match answer {
@@ -245,7 +246,7 @@ impl Keeper {
         Ok(below)
     }
 
-    /// Several requests are on their way at once.
+    /// Pipelines the requests.
     async fn read(
         &mut self,
         paths: &[String],
@@ -272,7 +273,7 @@ impl Keeper {
                 result => result?,
             };
             if answers.len() != count && !self.one_by_one {
-                // It does not know reads of several nodes.
+                // The server has no multiRead.
                 self.one_by_one = true;
                 under_way.clear();
                 asked = done;
@@ -304,7 +305,7 @@ enum Read {
     Children,
 }
 
-/// What is under way.
+/// A request in flight.
 enum Asked {
     Several(Request<Vec<ReadAnswer>>),
     Node(Request<(Vec<u8>, Stat)>),

@@ -1,6 +1,6 @@
-//! What a cache's task shares with those who look at it: the tree, the state, and a queue of events for each who follows.
+//! The state that a cache's task shares with its readers: the tree, the cache state, and an event queue per subscriber.
 //!
-//! One lock, so that what a follower is told of and what it reads belong together. Must not know where changes come from.
+//! One lock keeps a subscriber's events consistent with its reads. This module does not know where changes come from.
 
 use super::tree::Tree;
 use super::{CacheEvent, CacheState};
@@ -17,7 +17,7 @@ pub struct Inner {
     pub state: CacheState,
     followers: Vec<Follower>,
     next_id: u64,
-    /// Those who wait for another state.
+    /// The tasks that wait for a state change.
     waiting: Vec<Waker>,
 }
 
@@ -25,7 +25,7 @@ struct Follower {
     id: u64,
     queue: VecDeque<CacheEvent>,
     max: usize,
-    /// Its queue was full, or it has read nothing yet: it is given everything next.
+    /// Its queue overflowed, or it has read nothing yet, so its next event is a full snapshot.
     behind: bool,
     reader: Option<Waker>,
 }
@@ -37,11 +37,11 @@ impl Shared {
     }
 
     pub fn lock(&self) -> MutexGuard<'_, Inner> {
-        // Nothing in here is left half done by a panic, which is reported where it was.
+        // The thread that panicked reports it, and the state is still consistent.
         self.inner.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Carries a change out, and tells all who follow.
+    /// Applies a change and notifies all subscribers.
     pub fn change(&self, change: impl FnOnce(&mut Tree) -> Vec<CacheEvent>) {
         let mut inner = self.lock();
         let events = change(&mut inner.tree);
@@ -53,7 +53,7 @@ impl Shared {
         if inner.state == state || matches!(inner.state, CacheState::Ended(_)) {
             return;
         }
-        // What was never whole cannot be out of date.
+        // A cache that is still loading cannot be stale.
         if inner.state == CacheState::Filling && state == CacheState::MayBeStale {
             return;
         }
@@ -85,7 +85,7 @@ impl Shared {
         self.lock().followers.retain(|follower| follower.id != id);
     }
 
-    /// The next event; `None` behind the one that says that the cache has ended.
+    /// The next event, or `None` after the final state.
     pub fn poll_event(&self, id: u64, cx: &mut Context) -> Poll<Option<CacheEvent>> {
         let mut guard = self.lock();
         let inner = &mut *guard;

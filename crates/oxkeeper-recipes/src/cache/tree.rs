@@ -1,7 +1,6 @@
-//! What a cache knows: nodes by path, and what each answer of a server changes in it. Pure.
+//! A cache's nodes by path, and how each server response updates them. Does no I/O.
 //!
-//! An answer may be older than what is known, or about a node that was replaced since: zxids judge. Must not know how answers
-//! are come by.
+//! A response may be older than the cached node, or describe a node that has since been replaced. Zxids decide.
 
 use super::{CacheEvent, CachedNode};
 use crate::paths::{child, split};
@@ -18,7 +17,7 @@ pub struct Tree {
 #[derive(Debug)]
 struct Known {
     node: Arc<CachedNode>,
-    /// Names of those that are known, too.
+    /// The names of its cached children.
     children: BTreeSet<String>,
 }
 
@@ -29,12 +28,12 @@ impl Tree {
     pub fn get(&self, path: &str) -> Option<&Arc<CachedNode>> {
         self.nodes.get(path).map(|known| &known.node)
     }
-    /// In the order of their names; `None` where there is no such node.
+    /// Sorted by name; `None` if the node is not cached.
     pub fn children(&self, path: &str) -> Option<Vec<Arc<CachedNode>>> {
         let known = self.nodes.get(path)?;
         Some(known.children.iter().map(|name| self.nodes[&child(path, name)].node.clone()).collect())
     }
-    /// In the order of their paths.
+    /// Sorted by path.
     pub fn all(&self) -> Vec<Arc<CachedNode>> {
         self.nodes.values().map(|known| known.node.clone()).collect()
     }
@@ -42,7 +41,7 @@ impl Tree {
         self.nodes.len()
     }
 
-    /// A server has given a node.
+    /// Records a node that the server has returned.
     pub fn put(&mut self, path: &str, data: Vec<u8>, stat: Stat) -> Vec<CacheEvent> {
         let mut events = Vec::new();
         let node = Arc::new(CachedNode { path: path.to_string(), data, stat });
@@ -55,7 +54,7 @@ impl Tree {
         };
         let before = known.node.clone();
         if stat.czxid > before.stat.czxid {
-            // Another node of that name. What is known below it was below the former one, unless it is younger than this one.
+            // The node was recreated. Cached descendants that are older than it belonged to its predecessor.
             self.forget_below(path, |below| below.stat.czxid < stat.czxid, &mut events);
             events.push(CacheEvent::Deleted(before));
             events.push(CacheEvent::Created(node.clone()));
@@ -68,8 +67,8 @@ impl Tree {
         events
     }
 
-    /// Has the parent know it. False where the parent is not there: it has been created since it was looked for, and what tells of that
-    /// brings the child as well.
+    /// Adds the node to its parent. Returns false if the parent is not cached: it was created after it was read, and
+    /// its own event will load this child too.
     fn adopt(&mut self, path: &str) -> bool {
         if path == self.root {
             return true;
@@ -78,7 +77,7 @@ impl Tree {
         parent.map(|(parent, name)| parent.children.insert(name.to_string())).is_some()
     }
 
-    /// A server has no such node, and so nothing below it.
+    /// Removes a node that no longer exists, with its descendants.
     pub fn remove(&mut self, path: &str) -> Vec<CacheEvent> {
         let mut events = Vec::new();
         self.forget_below(path, |_| true, &mut events);
@@ -93,7 +92,7 @@ impl Tree {
         events
     }
 
-    /// A server has listed the children of a node: others are there no more.
+    /// Removes the children that the server no longer lists.
     pub fn keep_children(&mut self, path: &str, names: &BTreeSet<String>) -> Vec<CacheEvent> {
         let Some(known) = self.nodes.get(path) else { return Vec::new() };
         let gone: Vec<String> = known.children.difference(names).cloned().collect();

@@ -1,4 +1,4 @@
-//! The directory that a recipe works in, and all above it.
+//! Creates a recipe's parent node and its ancestors.
 
 use super::step::{Answer, Ask, Input, Machine, Step};
 use oxkeeper_client::{ClientError, CreateMode, ErrorCode};

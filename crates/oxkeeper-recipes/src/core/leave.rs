@@ -1,4 +1,4 @@
-//! Leaving a line: every node of ours goes, those too of which we have not heard.
+//! Releases or withdraws a contender by deleting all its nodes, including those whose creation had no response.
 
 use super::step::{Answer, Ask, Input, Machine, Step};
 use crate::paths::child;
@@ -9,9 +9,9 @@ use oxkeeper_client::{ClientError, ErrorCode};
 pub struct Leave {
     dir: String,
     prefix: String,
-    /// A creation was not answered. A server that has not applied it yet would not show its node: see [`super::Turn`].
+    /// A create had no response. A server that has not applied it yet would not list its node; see [`super::Turn`].
     unanswered: bool,
-    /// Names that are to go, the one that is being removed last.
+    /// The names to delete. The last one is being deleted.
     doomed: Vec<String>,
     /// The write that orders this server after any lost creation is in flight.
     awaits_barrier: bool,
@@ -71,7 +71,7 @@ impl Machine for Leave {
                 self.doomed.pop();
                 Ok(self.remove())
             }
-            // Without the directory there is nothing to remove, as there is without the node.
+            // A missing parent, like a missing node, leaves nothing to delete.
             Err(error) if error.is(ErrorCode::NoNode) => {
                 self.doomed.pop();
                 Ok(self.remove())

@@ -1,4 +1,4 @@
-//! What a machine asks for and what it is told: all of both.
+//! The requests and inputs of the lock state machines.
 
 use oxkeeper_client::{ClientError, CreateMode, EventType, SessionId, Stat};
 

@@ -1,26 +1,26 @@
-//! Waiting for one's turn in a line of ephemeral sequential nodes: what locks, leaders and semaphores have in common.
+//! Waiting in a queue of ephemeral sequential nodes, the protocol shared by locks, elections and semaphores.
 //!
-//! The node is created under an id of its own, so that a creation whose answer was lost is found again; it counts as ours only if its
-//! owner is our session. Of whom must go first, one is watched, so that a line of a thousand is woken one by one.
+//! The node's name contains a unique id, so that it can be found after a lost response. It counts as ours only if our
+//! session owns it. Each contender watches one predecessor, which avoids a thundering herd.
 //!
-//! # A creation whose answer was lost
+//! # A create without a response
 //!
-//! It was sent on the old connection; we look on the new one, maybe at another server. It may have been carried out, or be under way, or be
-//! carried out later. Three things make the look after it reliable:
+//! It was sent on the old connection, and we read on the new one, possibly at another server. It may be applied
+//! already, in flight, or applied later. Three rules make the read reliable:
 //!
-//! * **It does not come late.** The leader knows at which server a session is, from the handshake of the new connection on. What
-//!   arrives from another server behind that is refused (SessionMoved). A server to which the session comes back closes the old
-//!   connection, and what it had read from there stands in front of what it reads from the new one. A new leader knows nobody's server, but
-//!   servers that change their leader have dropped their clients. So behind the handshake the order of the writes is settled:
-//!   the lost creation stands in front of all that we ask for on the new connection, or never comes.
-//! * **Order.** It may stand there and not be applied yet at our new server: a look that finds nothing proves nothing. So it is
-//!   followed by another creation. What a server answers a write with, it has applied, and all before it: once a creation is answered, every
-//!   look shows all nodes that we have or ever shall have.
-//! * **The second node is removed.** Where both creations were carried out, the first in line counts, which stays the first whatever else
-//!   turns up, and the others go.
+//! * **It cannot arrive late.** From the new handshake on, the leader knows the session's server and rejects writes
+//!   from any other (SessionMoved). A server to which the session returns closes the old connection, and orders what it
+//!   read there before the new connection's requests. A new leader does not know the session's server, but servers drop
+//!   their clients when they change leader. So the lost create precedes every request on the new connection, or is
+//!   never applied.
+//! * **Order.** The new server may not have applied it yet, so an empty listing proves nothing, and a second create
+//!   follows. A server responds to a write only after applying it and all earlier ones. After that response, every
+//!   listing shows all the nodes that we will ever have.
+//! * **The duplicate is deleted.** If both creates were applied, the node with the lower number counts, because no
+//!   later node can precede it. The others are deleted.
 //!
-//! Who leaves before a creation was answered cannot create another to be sure. [`Leave`] then sends a write that fails, whose
-//! response has the same effect.
+//! A contender that withdraws before its create has a response cannot create another node. [`Leave`] then sends a write
+//! that fails, whose response has the same effect.
 
 use super::directory::Directory;
 use super::leave::Leave;
@@ -42,35 +42,35 @@ pub struct Placed {
 #[derive(Clone, Debug)]
 pub struct Turn {
     dir: String,
-    /// What the names of our nodes begin with.
+    /// The name prefix of our nodes.
     prefix: String,
-    /// What stands between that and the number: `lock-`, `latch-`, `__WRIT__`.
+    /// The text between the prefix and the sequence number: `lock-`, `latch-`, `__WRIT__`.
     kind: &'static str,
     data: Vec<u8>,
     rule: Rule,
     state: State,
-    /// A creation has left and no later one was answered: a node of ours may turn up yet.
+    /// A create was sent and no later one has a response, so a node of ours may still appear.
     unanswered: bool,
 }
 
 #[derive(Clone, Debug)]
 enum State {
     Creating,
-    /// Creating the directory.
+    /// Creating the parent.
     Directory(Directory),
-    /// Reading the line.
+    /// Listing the contenders.
     Looking,
-    /// Removing these further nodes of ours before going on with the line that was read.
+    /// Deleting our duplicate nodes before continuing with the listing.
     Tidying {
         doomed: Vec<String>,
         line: Vec<Contender>,
         at: usize,
     },
-    /// In front; looking whose node it is.
+    /// Admitted by the rule; checking the node's owner.
     Owning {
         node: String,
     },
-    /// Setting the watch on who must go first, and waiting for its event.
+    /// Setting a watch on the predecessor, and waiting for its event.
     Watching,
 }
 
@@ -115,7 +115,7 @@ impl Turn {
                 Ok(self.look())
             }
             Err(error) if error.is(ErrorCode::NoNode) => self.on_directory(Directory::new(&self.dir), Input::Begin),
-            // It may have been created: the look tells.
+            // It may have been created; the listing will show.
             Err(error) if error.is_of_the_connection() => Ok(self.look()),
             Err(error) => Err(error),
         }
@@ -161,7 +161,7 @@ impl Turn {
     fn on_front(&mut self, node: String, session: SessionId, stat: Option<Stat>) -> Step<Placed> {
         match stat {
             Some(stat) if stat.ephemeral_owner == session.0 => Step::Done(Placed { node, fence: stat.czxid }),
-            // Another session's node under our name is about to go with that session.
+            // A node with our name belongs to another session, and will be deleted with it.
             Some(_) => self.watch(node),
             None => self.look(),
         }
@@ -189,7 +189,7 @@ impl Machine for Turn {
                 Err(error) if !error.is(ErrorCode::NoNode) && !of_the_connection(&error) => Err(error),
                 _ => Ok(self.tidy(doomed, line, at)),
             },
-            // What changes nothing is asked again, from the look on.
+            // Reads are retried, starting with the listing.
             _ if result.as_ref().is_err_and(of_the_connection) => Ok(self.look()),
             State::Looking => match result {
                 Ok(Answer::Names(names)) => Ok(self.on_line(names)),

@@ -1,4 +1,4 @@
-//! Watching over a node of ours.
+//! Monitors a held lock's node.
 
 use super::step::{Answer, Ask, Input, Machine, Step};
 use oxkeeper_client::{ClientError, EventType, Zxid};

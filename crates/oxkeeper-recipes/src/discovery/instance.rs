@@ -1,5 +1,5 @@
-//! One instance of a service, and the JSON that stands for it in its node: Curator's, byte for byte but for how numbers with a fraction and
-//! control characters are written.
+//! A service instance and its JSON form, which matches Curator's byte for byte, except for fractional numbers and
+//! control characters.
 
 use crate::address;
 use serde::de::DeserializeOwned;
@@ -100,7 +100,7 @@ impl<T> ServiceInstance<T> {
     /// A dynamic instance with a random id, this host's address and the current time.
     pub fn new(name: &str) -> ServiceInstance<T> {
         let address = String::from_utf8(address::local()).ok().filter(|address| !address.is_empty());
-        // A clock before 1970 says nothing anyway.
+        // A clock before 1970 is wrong anyway.
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         ServiceInstance {
             name: name.to_string(),
@@ -133,7 +133,7 @@ impl<T> ServiceInstance<T> {
         self.uri_spec.iter().flat_map(|spec| &spec.parts).map(value).collect()
     }
 
-    /// Empty for what is not known.
+    /// Empty for an unknown variable.
     fn variable(&self, name: &str) -> String {
         let number = |number: Option<i32>| number.map(|number| number.to_string()).unwrap_or_default();
         match name {
@@ -192,15 +192,15 @@ impl FromStr for UriSpec {
     }
 }
 
-/// How instances become bytes.
+/// Serializes instances.
 #[derive(Clone, Debug, Default)]
 pub struct Codec {
-    /// What Java calls the type of payloads.
+    /// The Java class name of the payload.
     pub payload_class: Option<String>,
     pub writes_enabled: bool,
 }
 
-/// In the order in which Curator has them.
+/// The fields are in Curator's order.
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
 struct Written<'a> {
@@ -218,7 +218,7 @@ struct Written<'a> {
     enabled: Option<bool>,
 }
 
-/// What is missing is as if it were null, but for what every instance has.
+/// A missing field reads as null, except for the required ones.
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct Read {
@@ -252,7 +252,7 @@ impl Codec {
         })
     }
 
-    /// An object carries the name of its class as its first member, anything else stands behind it in a list (Jackson's
+    /// An object has its class name as its first member. Any other value follows the class name in an array (Jackson's
     /// `JsonTypeInfo.Id.CLASS`).
     fn write_payload<T: Serialize>(&self, payload: &T) -> Result<Box<RawValue>, serde_json::Error> {
         let text = serde_json::to_string(payload)?;
@@ -267,7 +267,7 @@ impl Codec {
         })
     }
 
-    /// Members that are not known are passed over.
+    /// Unknown members are ignored.
     pub fn read<T: DeserializeOwned>(&self, bytes: &[u8]) -> Result<ServiceInstance<T>, serde_json::Error> {
         let read: Read = serde_json::from_slice(bytes)?;
         let payload = read.payload.map(|payload| self.read_payload(payload.get())).transpose()?;

@@ -1,4 +1,4 @@
-//! The instances of one service, always at hand, and one of them for whoever asks.
+//! A cached list of one service's instances, and the selection of one of them.
 
 use super::instance::Codec;
 use super::{ServiceInstance, Unreadable};
@@ -10,7 +10,8 @@ use std::hash::{BuildHasher, RandomState};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-/// Errors noted within [`ERRORS_COUNT_FOR`] by which an instance is down, unless said (Curator's `DownInstancePolicy`).
+/// The default number of errors within [`ERRORS_COUNT_FOR`] that marks an instance down (Curator's
+/// `DownInstancePolicy`).
 const ERRORS_UNTIL_DOWN: u32 = 2;
 const ERRORS_COUNT_FOR: Duration = Duration::from_secs(30);
 
@@ -57,18 +58,18 @@ pub struct ServiceProvider<T> {
     inner: Mutex<Inner<T>>,
 }
 
-/// What a node holds, or why that is no instance.
+/// A node's instance, or why it could not be parsed.
 type Reading<T> = Result<Arc<ServiceInstance<T>>, String>;
 
 #[derive(Debug)]
 struct Inner<T> {
-    /// By path: what the node said when it was last looked at, and the zxid of what it said.
+    /// Each node's last parsed content and its zxid, by path.
     read: HashMap<String, (Zxid, Reading<T>)>,
-    /// Since when, and how many, by id and time of registration.
+    /// The time of the first error and the error count, by id and registration time.
     errors: HashMap<(String, i64), (Instant, u32)>,
-    /// How often one was given in turn.
+    /// The round-robin counter.
     given: usize,
-    /// The id of the one that is stuck to.
+    /// The id of the sticky instance.
     stuck_to: Option<String>,
 }
 
@@ -163,7 +164,7 @@ impl<T: DeserializeOwned> ServiceProvider<T> {
     }
 
     fn lock(&self) -> MutexGuard<'_, Inner<T>> {
-        // Nothing in here is left half done by a panic, which is reported where it was.
+        // The thread that panicked reports it, and the state is still consistent.
         self.inner.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -173,7 +174,7 @@ fn key<T>(instance: &ServiceInstance<T>) -> (String, i64) {
 }
 
 impl<T: DeserializeOwned> Inner<T> {
-    /// What each node says. Only what has changed since is read again.
+    /// Parses the nodes that have changed since the last call.
     fn look_at(&mut self, nodes: &[Arc<CachedNode>], codec: &Codec) -> Vec<Reading<T>> {
         let mut before = std::mem::take(&mut self.read);
         let mut look = |node: &Arc<CachedNode>| {

@@ -1,4 +1,5 @@
-//! The task that keeps a node there: creates it, watches it, writes its data, and deletes it when nobody wants it any more.
+//! The task that maintains a persistent node: it creates, watches and updates the node, and deletes it when the handle
+//! is dropped.
 
 use super::NodeState;
 use crate::paths::{child, name, split_prefix};
@@ -8,25 +9,25 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until};
 
-/// Before what could not be asked is asked again.
+/// The delay before a request that could not be queued is retried.
 const PAUSE: Duration = Duration::from_millis(10);
 
-/// What the node is to hold.
+/// The requested data.
 #[derive(Debug)]
 pub struct Wish {
     pub data: Vec<u8>,
-    /// Counts from 0, for the data that it was started with.
+    /// 0 for the initial data.
     pub version: u64,
 }
 
-/// What is known of the node.
+/// The node's reported status.
 #[derive(Clone, Debug)]
 pub struct Told {
     pub state: NodeState,
     pub path: Option<String>,
     /// The version of the data that was written last.
     pub written: u64,
-    /// A version that the server does not take.
+    /// A version that the server has rejected.
     pub refused: Option<(u64, ClientError)>,
 }
 
@@ -38,37 +39,37 @@ impl Default for Told {
 
 pub struct Keeper {
     client: Client,
-    /// What is asked for; the number of a sequential node comes behind it.
+    /// The requested path, without any sequence number.
     path: String,
     options: NodeOptions,
-    /// Nobody else creates nodes of that name.
+    /// No other client creates nodes with this name.
     own: bool,
-    /// It is not deleted at the end.
+    /// The node is not deleted at the end.
     stays: bool,
-    /// Where it was created, or may have been.
+    /// The path at which it was, or may have been, created.
     node: Option<String>,
-    /// The answer to a creation is missing: there may be a node that is not known, or there may still come to be one.
+    /// A create had no response, so an unknown node may exist or still appear.
     unsure: bool,
 }
 
-/// What a task has while it runs.
+/// The state of a running task.
 struct Running {
     keeper: Keeper,
     wished: watch::Receiver<Wish>,
     tell: watch::Sender<Told>,
-    /// What the server has taken.
+    /// The data that the server has accepted.
     data: Vec<u8>,
-    /// The version up to which wishes are settled: written or refused.
+    /// All versions up to this one have been written or rejected.
     settled: u64,
 }
 
-/// What comes next.
+/// The task's next step.
 enum Next {
-    /// It is to be created again.
+    /// Recreate the node.
     Create,
-    /// The connection is to be waited for.
+    /// Wait for a connection.
     Connect,
-    /// Nobody wants it any more.
+    /// The handle was dropped.
     End,
 }
 
@@ -77,7 +78,7 @@ impl Keeper {
         let (client, path) = (client.clone(), path.to_string());
         Keeper { client, path, options, own: false, stays: false, node: None, unsure: false }
     }
-    /// A node under a name that nobody else uses: it is found where the answer to its creation was lost.
+    /// Marks the name as unique, so that the node can be found after a lost response.
     pub fn of_its_own(self) -> Keeper {
         Keeper { own: true, ..self }
     }
@@ -85,7 +86,7 @@ impl Keeper {
         Keeper { stays: true, ..self }
     }
 
-    /// Until nobody wants it any more, or it cannot be kept. `Err` where it could not be deleted.
+    /// Runs until the handle is dropped or the node cannot be maintained. Fails if the node could not be deleted.
     pub async fn run(self, wished: watch::Receiver<Wish>, tell: watch::Sender<Told>) -> Result<(), ClientError> {
         let (mut states, data) = (self.client.state(), wished.borrow().data.clone());
         let mut running = Running { keeper: self, wished, tell, data, settled: 0 };
@@ -97,7 +98,7 @@ impl Keeper {
         if keeper.stays { Ok(()) } else { keeper.remove().await }
     }
 
-    /// Answers with its path, and whether it stood there already.
+    /// Returns the node's path, and whether it already existed.
     async fn create(&mut self, data: &[u8]) -> Result<(String, bool), ClientError> {
         if self.unsure && self.node.is_none() {
             self.node = self.found().await?.into_iter().next();
@@ -128,7 +129,7 @@ impl Keeper {
         }
     }
 
-    /// Nodes of ours that are there, or may be. Those of a sequential mode can be told from others only where the name is our own.
+    /// Our nodes that may exist. Sequential nodes can be recognised only if the name is unique.
     async fn found(&self) -> Result<Vec<String>, ClientError> {
         if !self.options.mode.is_sequential() {
             return Ok(vec![self.path.clone()]);
@@ -145,8 +146,8 @@ impl Keeper {
         Ok(ours.map(|name| child(self.parent(), name)).collect())
     }
 
-    /// Removes what was created a second time. A server may carry out what was asked on a connection that is lost behind what is asked on the
-    /// next one, so no single look is enough.
+    /// Deletes duplicates. A server may apply a request of a lost connection after those of the next one, so one
+    /// listing is not enough.
     async fn remove_twins(&self) -> Result<(), ClientError> {
         for path in self.found().await? {
             if self.node.as_ref().is_some_and(|node| *node != path) {
@@ -180,7 +181,7 @@ impl Keeper {
                     continue;
                 }
             }
-            // What is ephemeral is gone with its session.
+            // An ephemeral node is deleted with its session.
             let is_gone = self.options.mode.is_ephemeral() && self.client.current_state().is_final();
             return if is_gone { Ok(()) } else { result };
         }
@@ -200,7 +201,7 @@ impl Keeper {
 }
 
 impl Running {
-    /// `Ok` where nobody wants it any more.
+    /// Returns `Ok` once the handle is dropped.
     async fn keep(&mut self, states: &mut StateStream) -> Result<(), ClientError> {
         loop {
             let held = tokio::select! {
@@ -209,7 +210,7 @@ impl Running {
                 held = self.hold() => held,
             };
             let next = match held {
-                // Others of this client have asked too much at once.
+                // Other users of this client have filled its request queue.
                 Err(ClientError::TooManyRequests { .. }) => {
                     sleep(PAUSE).await;
                     Next::Create
@@ -242,7 +243,7 @@ impl Running {
         Ok(Next::Create)
     }
 
-    /// Creates it, and watches it as long as it is there. Given up in the middle it can be begun again.
+    /// Creates the node and watches it while it exists. It can be restarted after cancellation.
     async fn hold(&mut self) -> Result<Next, ClientError> {
         let (node, existed) = self.keeper.create(&self.data).await?;
         if existed {
@@ -251,7 +252,7 @@ impl Running {
                 result => result?,
             };
         }
-        // By then the server has ended the connection on which an answer was lost.
+        // By then the server has closed the connection that lost a response.
         let sure_at = Instant::now() + self.keeper.client.session_timeout();
         if self.keeper.unsure {
             self.keeper.remove_twins().await?;
@@ -280,7 +281,8 @@ impl Running {
         Ok(Next::Create)
     }
 
-    /// Writes what is wished now, if it is not written yet. Where the node has gone, that is done when it is there again.
+    /// Writes the requested data, unless it is written already. If the node is missing, that happens after it is
+    /// recreated.
     async fn write(&mut self, node: &str) -> Result<(), ClientError> {
         let (data, version) = match self.wished.borrow() {
             wish if wish.version == self.settled => return Ok(()),
@@ -311,17 +313,17 @@ impl Running {
     }
 }
 
-/// Returns once there is no connection to a server with a quorum, or was none for a while.
+/// Returns once the client is, or has been, without a connection to a server with a quorum.
 async fn outage(states: &mut StateStream) {
     while states.next().await == Some(SessionState::Connected) {}
 }
 
-/// The connection was lost, or there is one that takes no writes.
+/// The connection was lost, or its server is read-only.
 fn is_for_want_of_a_server(error: &ClientError) -> bool {
     error.is_of_the_connection() || error.is(ErrorCode::NotReadOnly)
 }
 
-/// The number is part of the name already.
+/// The name already includes the sequence number.
 fn without_number(options: &NodeOptions) -> NodeOptions {
     let mode = match options.mode {
         CreateMode::PersistentSequential => CreateMode::Persistent,

@@ -1,15 +1,15 @@
-//! The bytes and names of Curator's queues (`ItemSerializer`, `DistributedPriorityQueue`, `DistributedDelayQueue`, `DistributedIdQueue`).
-//! Pure.
+//! The data format and node names of Curator's queues (`ItemSerializer`, `DistributedPriorityQueue`,
+//! `DistributedDelayQueue`, `DistributedIdQueue`). Does no I/O.
 
-/// What every name begins with.
+/// The prefix of every node name.
 pub const NAME: &str = "queue-";
 /// The first four bytes of a node.
 const VERSION: u32 = 0x0001_0001;
-/// In front of each item, with its length behind it.
+/// Precedes each item's length and bytes.
 const ITEM: u8 = 1;
-/// Behind the last.
+/// Follows the last item.
 const END: u8 = 2;
-/// Around what a name says in queues of ids and of delayed items.
+/// Delimits the id or due time in a name.
 const BAR: char = '|';
 
 /// The data of a node with these items.
@@ -25,7 +25,7 @@ pub fn to_bytes<I: AsRef<[u8]>>(items: impl IntoIterator<Item = I>) -> Vec<u8> {
     bytes
 }
 
-/// The items of a node's data, or what is wrong with it. Bytes behind the end do not count, as in Curator.
+/// Decodes a node's items. As in Curator, bytes after the end marker are ignored.
 pub fn from_bytes(bytes: &[u8]) -> Result<Vec<Vec<u8>>, String> {
     let cut_short = |what| format!("ends at byte {} where {what} is expected", bytes.len());
     let (version, mut rest) = bytes.split_first_chunk().ok_or_else(|| cut_short("the version"))?;
@@ -50,35 +50,35 @@ pub fn from_bytes(bytes: &[u8]) -> Result<Vec<Vec<u8>>, String> {
     }
 }
 
-/// What a name is to begin with so that the server's number makes it whole: lower priorities sort first, those below zero too.
+/// The name prefix for a priority. Lower priorities sort first, including negative ones.
 pub fn with_priority(priority: i32) -> String {
     format!("{NAME}{}{priority:08X}", if priority < 0 { 0 } else { 1 })
 }
 
-/// An item that is due at this time, in milliseconds since 1970.
+/// The name prefix for an item that is due at this time, in milliseconds since 1970.
 pub fn with_due(due_ms: u64) -> String {
     format!("{NAME}{BAR}{due_ms:08X}{BAR}")
 }
 
-/// What neither a path nor the bars around it allow becomes a `_`.
+/// Path separators and delimiters in the id become `_`.
 pub fn with_id(id: &str) -> String {
     format!("{NAME}{BAR}{}{BAR}", id.replace(['/', BAR], "_"))
 }
 
-/// When an item is due: at once where its name does not say.
+/// When an item is due; immediately if its name has no time.
 pub fn due_ms(name: &str) -> u64 {
     let mut parts = name.rsplit(BAR).skip(1);
     let said = parts.next().filter(|_| parts.next().is_some());
     said.and_then(|hex| u64::from_str_radix(hex, 16).ok()).unwrap_or(0)
 }
 
-/// The id between the first two bars; the whole name where there are none.
+/// The id between the first two delimiters, or the whole name if there are none.
 pub fn id(name: &str) -> &str {
     let mut parts = name.splitn(3, BAR).skip(1);
     parts.next().filter(|_| parts.next().is_some()).unwrap_or(name)
 }
 
-/// What names of queues with ids are sorted by: all but the id.
+/// The sort key in a queue with ids: the name without the id.
 pub fn without_id(name: &str) -> (&str, &str) {
     match name.split_once(BAR).and_then(|(before, rest)| Some((before, rest.split_once(BAR)?.1))) {
         Some(parts) => parts,

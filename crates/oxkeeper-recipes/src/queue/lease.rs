@@ -1,4 +1,5 @@
-//! An item that is worked on: it stays in the queue, and an ephemeral node of its name in another directory keeps others from it.
+//! Leases on queue items. The item stays in the queue, and an ephemeral node of the same name under the lock path
+//! excludes other consumers.
 
 use super::QueueError;
 use super::item;
@@ -32,18 +33,18 @@ pub struct Lease {
     items: Vec<Vec<u8>>,
 }
 
-/// A lock node of ours, or one that may come to be there. Removed in the background when this is dropped.
+/// A lock node that we have created or may have created. Dropping this deletes it in the background.
 #[derive(Debug)]
 struct Held {
     client: Client,
     path: String,
-    /// What the node's data says, to tell it from another's of the same name.
+    /// The node's data, which distinguishes it from another consumer's node of the same name.
     id: String,
     is_gone: bool,
 }
 
-/// Waits for an item that is nobody else's, and holds it. Looks again when the list changes, and when something in the directory of
-/// the locks does: what is held comes free without a change of the list.
+/// Waits for an unleased item and leases it. It also watches the lock path, because releasing a lease does not change
+/// the queue.
 pub async fn wait(line: &Line, locks: &str) -> Result<Lease, QueueError> {
     loop {
         let (_, freed) = watch_children(&line.client, locks).await?;
@@ -61,7 +62,7 @@ pub async fn wait(line: &Line, locks: &str) -> Result<Lease, QueueError> {
     }
 }
 
-/// `None` where another works on it, or somebody has taken it.
+/// `None` if another consumer has leased or removed it.
 async fn hold(line: &Line, locks: &str, name: &str) -> Result<Option<Lease>, QueueError> {
     let Some(held) = Held::new(&line.client, &child(locks, name)).await? else { return Ok(None) };
     let Some((data, _)) = line.read(name).await? else { return Ok(None) };
@@ -75,7 +76,7 @@ async fn hold(line: &Line, locks: &str, name: &str) -> Result<Option<Lease>, Que
 }
 
 impl Held {
-    /// `None` where it is another's.
+    /// `None` if another consumer holds the lock.
     async fn new(client: &Client, path: &str) -> Result<Option<Held>, ClientError> {
         let (client, path, id) = (client.clone(), path.to_string(), Uuid::new_v4().to_string());
         let mut held = Held { client, path, id, is_gone: false };
@@ -95,7 +96,7 @@ impl Held {
         }
     }
 
-    /// Our node, not another's. A creation that is still under way is waited for first.
+    /// Deletes the node only if it is ours. Waits first for a create that is still in flight.
     async fn remove(&self) -> Result<(), ClientError> {
         // Every retry rechecks ownership: after a lost response, the name may already be another consumer's lock.
         until_answered(|| async {

@@ -1,4 +1,4 @@
-//! Items as children of a directory: which is next, and taking it out so that nothing is lost by a connection.
+//! Queue items as child nodes: their order, and removal that survives a connection loss.
 
 use super::{QueueError, item};
 use crate::again::until_answered;
@@ -10,16 +10,16 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use tokio::time::sleep;
 
-/// Which item is next.
+/// The delivery order.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Order {
-    /// By name. What is put later is later, so that a list once read can be worked off.
+    /// By name. New items sort last, so one listing serves many takes.
     Name,
-    /// By name. What is put later may be next, so the list is read for each item.
+    /// By name. A new item may sort first, so each take lists the children again.
     NewestFirst,
     /// By the time in the name, and not before it.
     Due,
-    /// By name without the id in it.
+    /// By name, ignoring the id.
     WithoutId,
 }
 
@@ -27,14 +27,14 @@ pub enum Order {
 pub struct Line {
     pub client: Client,
     pub dir: String,
-    /// What the names of items begin with. Other children are left alone.
+    /// The name prefix of items. Other children are ignored.
     prefix: &'static str,
     order: Order,
-    /// Names from the last look that have not had their turn, where [`Order::Name`] allows to keep them.
+    /// The unprocessed names of the last listing, kept only for [`Order::Name`].
     ahead: Arc<Mutex<VecDeque<String>>>,
 }
 
-/// A node that was taken out.
+/// A removed node.
 #[derive(Debug)]
 pub struct Taken {
     path: String,
@@ -60,7 +60,7 @@ impl Line {
         child(&self.dir, name)
     }
 
-    /// Creates a node whose name is this and a number. Never twice: a lost answer is an error.
+    /// Creates a sequential node with this prefix. It is never retried, so a lost response is an error.
     pub async fn put(&self, name: &str, data: &[u8]) -> Result<(), ClientError> {
         loop {
             match self.client.create(&self.path(name), data, CreateMode::PersistentSequential).await {
@@ -82,7 +82,7 @@ impl Line {
         names
     }
 
-    /// All that is there, the next first.
+    /// All items in delivery order.
     pub async fn names(&self) -> Result<Vec<String>, ClientError> {
         match until_answered(|| self.client.children(&self.dir)).await {
             Ok((names, _)) => Ok(self.sorted(names)),
@@ -91,13 +91,13 @@ impl Line {
         }
     }
 
-    /// As [`Line::names`], with a watch on what comes and goes.
+    /// Like [`Line::names`], with a child watch.
     pub async fn names_and_watch(&self) -> Result<(Vec<String>, OneShotWatch), ClientError> {
         let (names, changed) = watch_children(&self.client, &self.dir).await?;
         Ok((self.sorted(names), changed))
     }
 
-    /// The data of an item; `None` where somebody has taken it.
+    /// An item's data, or `None` if another consumer has removed it.
     pub async fn read(&self, name: &str) -> Result<Option<(Vec<u8>, Stat)>, ClientError> {
         match until_answered(|| self.client.get(&self.path(name))).await {
             Ok(item) => Ok(Some(item)),
@@ -106,7 +106,7 @@ impl Line {
         }
     }
 
-    /// Whether it was there and we have removed it. Where an answer was lost and it is gone afterwards, we count as who has.
+    /// Returns whether we removed it. If the response was lost and the node is gone, we assume so.
     pub async fn remove(&self, name: &str, version: i32) -> Result<bool, ClientError> {
         let mut may_be_gone = false;
         loop {
@@ -150,7 +150,7 @@ impl Line {
         self.ahead.lock().unwrap_or_else(PoisonError::into_inner).pop_front()
     }
 
-    /// The first of `names` that can be had.
+    /// Takes the first of `names` that is available.
     async fn first(&self, names: Vec<String>) -> Result<Option<Taken>, ClientError> {
         let mut names = names.into_iter();
         while let Some(name) = names.next() {
@@ -203,7 +203,7 @@ impl Line {
         }
     }
 
-    /// For a change of the list, or until the item that is next is due. The session's end is an error.
+    /// Waits until the list changes or the next item is due. Fails if the session ends.
     pub async fn wait(&self, changed: OneShotWatch, next: Option<String>) -> Result<(), ClientError> {
         match next.map(|name| self.pause(&name)) {
             Some(pause) => tokio::select! {
@@ -215,7 +215,7 @@ impl Line {
     }
 }
 
-/// The children of a directory, which is created where it is missing, and a watch on them.
+/// Lists and watches a node's children. Creates the node if it is missing.
 pub async fn watch_children(client: &Client, dir: &str) -> Result<(Vec<String>, OneShotWatch), ClientError> {
     loop {
         match until_answered(|| client.children_and_watch(dir)).await {

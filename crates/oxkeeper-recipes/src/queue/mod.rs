@@ -1,14 +1,14 @@
-//! Queues: ZooKeeper's simple one, and Curator's with several items to a node, priorities, delays and ids. `item` has the bytes and names,
-//! `line` what all of them do with the children of a directory, `lease` an item that is worked on.
+//! ZooKeeper's simple queue, and Curator's queues with batches, priorities, delays and ids. `item` has the formats,
+//! `line` the operations on child nodes that all of them share, and `lease` the claims on items.
 //!
-//! # What is promised
+//! # Guarantees
 //!
-//! `take` removes an item and gives it out. If the answer to the removal is lost and the item is gone afterwards, it is given out as
-//! well: nothing is lost by a connection, and in that rare case another may have got it, too. Who must not lose an item when the program
-//! itself ends takes a [`Lease`]: the item stays until the work on it is [done](Lease::done).
+//! `take` removes an item and returns it. If the response to the removal is lost and the item is gone, it is still
+//! returned. So a connection loss loses no item, but two consumers may receive the same one. To survive a crash of the
+//! consumer, use a [`Lease`]: the item stays until it is [done](Lease::done).
 //!
-//! A put whose answer was lost ends with an error that says so ([`ClientError::may_have_happened`]); put again, the item may be
-//! there twice.
+//! If the response to a put is lost, the error reports that ([`ClientError::may_have_happened`]). Retrying may queue
+//! the item twice.
 
 mod item;
 mod lease;
@@ -65,7 +65,7 @@ pub struct SimpleQueue {
 }
 
 impl SimpleQueue {
-    /// What every name begins with.
+    /// The prefix of every node name.
     const NAME: &str = "qn-";
 
     /// Uses `path`, which is created on demand, as the queue's parent node.
@@ -227,7 +227,7 @@ impl IdQueue {
     }
 }
 
-/// What the queues of Curator have in common on the side of who takes.
+/// The consumer methods that Curator's queues share.
 macro_rules! consumer {
     ($($queue:ident)*) => {$(
         impl $queue {

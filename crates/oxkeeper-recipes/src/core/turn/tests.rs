@@ -1,4 +1,4 @@
-//! A line played by hand: which request follows which answer.
+//! Scripted tests of the lock protocol: which request follows each response.
 
 use super::*;
 use crate::core::Vigil;
@@ -95,7 +95,7 @@ fn who_leaves_before_a_creation_was_answered_asks_a_server_that_has_all() {
     assert_eq!(next(&mut turn.leave(), Input::Begin), BARRIER, "an earlier creation may be under way");
 }
 
-/// A node that a former session has created under the same id is no lock of ours: it goes with that session.
+/// A node that an earlier session created with the same id is not our lock; it is deleted with that session.
 #[test]
 fn a_node_of_another_session_is_waited_for() {
     let mut turn = turn();

@@ -33,7 +33,7 @@ fn with_class(class: &str) -> Codec {
     Codec { payload_class: Some(class.into()), writes_enabled: false }
 }
 
-/// Writes it as `due`, and reads the same from that.
+/// Checks that it serializes to `due`, and deserializes back.
 fn both<T: Serialize + DeserializeOwned + PartialEq + std::fmt::Debug>(
     codec: &Codec,
     instance: &ServiceInstance<T>,
