@@ -125,9 +125,9 @@ impl ServerConfig {
 pub struct Config {
     /// The configuration file, if there is one; a reconfiguration rewrites it.
     pub config_file: Option<PathBuf>,
-    /// Its text at the start.
+    /// Its text at startup.
     pub config_text: Option<String>,
-    /// `myid`, if the file is there; a server on its own may have none.
+    /// `myid`, if the file exists. A standalone server may have none.
     pub my_id: Option<ServerId>,
     pub client: ClientEdge,
     pub sessions: Sessions,
@@ -135,11 +135,11 @@ pub struct Config {
     pub storage: Storage,
     pub tree: Tree,
     pub security: Security,
-    /// `None`: the server runs on its own.
+    /// `None` for a standalone server.
     pub ensemble: Option<EnsembleConfig>,
-    /// Members may change while running.
+    /// The membership may change at run time.
     pub reconfig_enabled: bool,
-    /// A list of one voter means a server on its own.
+    /// A membership of one voter means a standalone server.
     pub standalone_enabled: bool,
     pub admin: AdminServer,
     pub metrics: Metrics,
@@ -148,7 +148,7 @@ pub struct Config {
     pub log: ServerLog,
     /// In the order of the sources; for the log.
     pub warnings: Vec<Warning>,
-    /// System properties that no setting above stands for, with those that unknown keys of the file become.
+    /// System properties without a setting above, including those that unknown keys of the file become.
     pub properties: BTreeMap<String, String>,
 }
 
@@ -206,7 +206,7 @@ impl Config {
     }
 }
 
-/// What the reference would have as system properties and no setting of ours reads.
+/// The system properties that ZooKeeper would have and that no setting reads.
 fn leftovers(sources: &Sources) -> BTreeMap<String, String> {
     let read = |status: Status| matches!(status, Status::Used | Status::NotYet);
     let mut left = BTreeMap::new();
@@ -226,7 +226,7 @@ fn leftovers(sources: &Sources) -> BTreeMap<String, String> {
     left
 }
 
-/// What to print after an error, with exit code 2 (reference `QuorumPeerMain`).
+/// What to print after an error, with exit code 2 (ZooKeeper's `QuorumPeerMain`).
 pub fn usage(program: &str) -> String {
     format!("Usage: {program} configfile | port datadir [ticktime] [maxcnxns]")
 }

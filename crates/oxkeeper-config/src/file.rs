@@ -1,4 +1,4 @@
-//! The one place of this crate that touches the disk: reads a small text file.
+//! Reads small text files.
 
 use std::collections::BTreeSet;
 use std::fmt::Display;
@@ -6,7 +6,7 @@ use std::fs::File;
 use std::io::{self, ErrorKind, Read};
 use std::path::Path;
 
-/// Bytes: a configuration file that is longer is no configuration file.
+/// A larger file is not a configuration file.
 const FILE_BYTES_MAX: u64 = 16 << 20;
 
 /// The file's text as [`crate::text::decode`] reads it, or `None` if the file does not exist.

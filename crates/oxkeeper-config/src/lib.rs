@@ -4,8 +4,8 @@
 //! what the server does with a setting. Parsing is pure: [`ServerConfig::load`] takes texts and a closure that reads a file,
 //! such as [`read_text`]. Only the search for Java's installation looks at the disk by itself.
 //!
-//! The caller finds zoo.cfg (ZOOCFGDIR, ZOOCFG) and hands in SERVER_JVMFLAGS and JVMFLAGS; scripts that set
-//! ZOO_DATADIR_AUTOCREATE_DISABLE mean the property `zookeeper.datadir.autocreate=false`.
+//! The caller locates zoo.cfg (ZOOCFGDIR, ZOOCFG) and passes in SERVER_JVMFLAGS and JVMFLAGS.
+//! ZOO_DATADIR_AUTOCREATE_DISABLE in the scripts corresponds to the property `zookeeper.datadir.autocreate=false`.
 
 #[doc(hidden)]
 pub mod commons_cli;

@@ -2,7 +2,7 @@
 
 use crate::options::{self, OptionDef, Place};
 
-/// The known key nearest to `key`, if it is near enough to be meant.
+/// The known key nearest to `key`, if it is a likely misspelling.
 pub(crate) fn nearest(key: &str) -> Option<String> {
     let bare = key.strip_prefix("zookeeper.").unwrap_or(key);
     if bare != key && options::find(bare).is_some() {
@@ -11,7 +11,7 @@ pub(crate) fn nearest(key: &str) -> Option<String> {
     nearest_among(bare, options::all().flat_map(names_of))
 }
 
-/// The name nearest to `key`, ignoring case, if it is near enough to be meant.
+/// The name nearest to `key`, ignoring case, if it is a likely misspelling.
 pub fn nearest_among<Name: AsRef<str> + Ord>(key: &str, names: impl IntoIterator<Item = Name>) -> Option<Name> {
     // No name is this long, and the cost grows with the length.
     let lower: String = key.to_lowercase().chars().take(100).collect();
@@ -20,7 +20,7 @@ pub fn nearest_among<Name: AsRef<str> + Ord>(key: &str, names: impl IntoIterator
     (distance <= near_enough(key.chars().count().min(name.as_ref().chars().count()))).then_some(name)
 }
 
-/// A family is offered with an N in place of its star.
+/// A family is suggested with N in place of its `*`.
 fn names_of(row: &OptionDef) -> Option<String> {
     match row.name.strip_suffix('*') {
         Some(prefix) if row.place == Place::Members => Some(format!("{prefix}N")),

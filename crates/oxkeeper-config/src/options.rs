@@ -1,7 +1,7 @@
-//! The one table of every key that an operator of the reference may set: where it may stand, what it may be, what it does.
+//! The table of every key that a ZooKeeper operator may set: where it is read from, its valid values and its meaning.
 //!
-//! Owns names, places, types, defaults and ranges. Must not know how values are looked up (`reader`) or what they end up in
-//! (`settings`). Split by the sections of the inventory; [`all`] joins them.
+//! It defines names, sources, types, defaults and ranges. `reader` looks values up, and `settings` stores them. [`all`]
+//! joins the sections.
 
 pub(crate) mod admin;
 mod basic;
@@ -12,29 +12,29 @@ mod security;
 /// One key, or one family of keys whose name ends in `*`.
 #[derive(Clone, Copy, Debug)]
 pub struct OptionDef {
-    /// As it stands in zoo.cfg. A trailing `*` means any ending.
+    /// The name in zoo.cfg. A trailing `*` matches any suffix.
     pub name: &'static str,
     pub place: Place,
-    /// Further system properties that mean the same, looked at after the main one.
+    /// Equivalent system properties, checked after the main one.
     pub also: &'static [&'static str],
     pub kind: Kind,
-    /// What becomes of a number outside its range.
+    /// How a number outside its range is handled.
     pub outside: Outside,
     pub status: Status,
     /// The meaning, for the reference page. A difference from ZooKeeper follows after ` Difference: `.
     pub doc: &'static str,
 }
 
-/// Where a key may stand. Every key may stand in zoo.cfg, also those that the reference reads as a property only.
+/// Where a key is read from. Every key is also accepted in zoo.cfg, even if ZooKeeper reads it only as a property.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Place {
-    /// zoo.cfg alone.
+    /// Only zoo.cfg.
     ZooCfg,
     /// zoo.cfg, or `-Dzookeeper.<name>`; the file wins.
     Generic,
-    /// `-D<name>`; in the reference writing it in zoo.cfg has no effect.
+    /// `-D<name>`. ZooKeeper ignores it in zoo.cfg.
     Property,
-    /// A list of members: the dynamic file, or zoo.cfg.
+    /// The membership: the dynamic file, or zoo.cfg.
     Members,
 }
 
@@ -45,18 +45,18 @@ pub enum Status {
     Used,
     /// Not implemented. No key has this status.
     NotYet,
-    /// It tunes the reference's Java machine and has no meaning here: accepted in silence.
+    /// It tunes ZooKeeper's JVM, and is silently ignored.
     JvmOnly,
-    /// For client programs that share the file: accepted in silence.
+    /// It is for clients that share the file, and is silently ignored.
     ClientOnly,
 }
 
 /// Type of the value, with its default.
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub enum Kind {
-    /// A whole number from `min` to `max`. No default: depends on other keys, which `unset` explains.
+    /// An integer from `min` to `max`. Without a default it depends on other keys, as `unset` explains.
     Int { unit: Unit, min: i64, max: i64, default: Option<i64>, unset: &'static str },
-    /// A number with a fraction.
+    /// A floating-point number.
     Float { min: f64, max: f64, default: f64 },
     /// Hours, or a number with a unit (`ms`, `s`, `m`, `h`, `d`).
     Hours { default_ms: i64 },
@@ -64,7 +64,7 @@ pub enum Kind {
     Size { default_bytes: u64 },
     /// `true` or `false`.
     Bool { default: bool },
-    /// On or off by one magic word; everything else means the default (`!on_word`).
+    /// Switched by one specific word; any other value means the default.
     Word { word: &'static str, sets: bool },
     /// One of several words, in any case.
     Choice { allowed: &'static [&'static str], default: &'static str },
@@ -74,11 +74,11 @@ pub enum Kind {
     Secret,
     /// A file or directory.
     Path { unset: &'static str },
-    /// A host name or an address to listen at.
+    /// A host name or address to listen on.
     Host { default: &'static str },
     /// Texts separated by commas.
     List { default: &'static str },
-    /// The line of a member, group, weight or version; `oxkeeper_types::ensemble` reads it.
+    /// A member, group, weight or version line, parsed by `oxkeeper_types::ensemble`.
     Member,
 }
 
@@ -111,7 +111,7 @@ impl Unit {
     }
 }
 
-/// What becomes of a number outside its range.
+/// How a number outside its range is handled.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Outside {
     /// The server does not start.
@@ -136,7 +136,7 @@ pub fn all() -> impl Iterator<Item = &'static OptionDef> {
     SECTIONS.into_iter().flat_map(|(_, rows)| rows)
 }
 
-/// The row of a key as it stands in zoo.cfg; an exact name beats a family.
+/// The row of a key in zoo.cfg. An exact name takes precedence over a family.
 pub fn find(key: &str) -> Option<&'static OptionDef> {
     all().find(|row| row.name == key).or_else(|| all().find(|row| row.covers(key)))
 }
@@ -151,7 +151,7 @@ pub fn find_property(property: &str) -> Option<&'static OptionDef> {
 }
 
 impl OptionDef {
-    /// The system properties it is read from, first choice first; none for a key of zoo.cfg alone.
+    /// The system properties that it is read from, by precedence. Empty for a key that only zoo.cfg can set.
     pub fn properties(&self) -> Vec<String> {
         let main = match self.place {
             Place::Generic => Some(format!("zookeeper.{}", self.name)),
@@ -204,7 +204,7 @@ impl OptionDef {
         }
     }
 
-    /// The default, for people and for documents.
+    /// The default, for messages and documentation.
     pub fn default_text(&self) -> String {
         match self.kind {
             Kind::Int { default: Some(default), .. } => default.to_string(),
@@ -248,11 +248,11 @@ const MAX_INT: i64 = i32::MAX as i64;
 const fn row(place: Place, outside: Outside, name: &'static str, kind: Kind, doc: &'static str) -> OptionDef {
     OptionDef { name, place, also: &[], kind, outside, status: Status::Used, doc }
 }
-/// A key of zoo.cfg alone: a wrong value stops the start.
+/// A key that only zoo.cfg can set. An invalid value prevents the start.
 const fn z(name: &'static str, kind: Kind, doc: &'static str) -> OptionDef {
     row(Place::ZooCfg, Outside::Refuse, name, kind, doc)
 }
-/// A generic key: the reference takes the default in silence where the value cannot be read; we say so.
+/// A generic key. An invalid value means the default, silently in ZooKeeper and with a warning here.
 const fn g(name: &'static str, kind: Kind, doc: &'static str) -> OptionDef {
     row(Place::Generic, Outside::Default, name, kind, doc)
 }
@@ -260,7 +260,7 @@ const fn g(name: &'static str, kind: Kind, doc: &'static str) -> OptionDef {
 const fn d(name: &'static str, kind: Kind, doc: &'static str) -> OptionDef {
     row(Place::Property, Outside::Default, name, kind, doc)
 }
-/// A line of the list of members.
+/// A membership line.
 const fn m(name: &'static str, doc: &'static str) -> OptionDef {
     row(Place::Members, Outside::Refuse, name, Kind::Member, doc)
 }

@@ -1,25 +1,25 @@
 //! The syntax of Java properties files, which zoo.cfg and the dynamic file are written in.
 //!
-//! Owns lines, comments, separators, continuations and escapes (`java.util.Properties.load`). Must not know any key.
+//! Handles lines, comments, separators, continuations and escapes as `java.util.Properties.load` does. Knows no keys.
 
-/// One key with its value, and the line it began at, counted from 1.
+/// A key, its value and its first line, counted from 1.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Entry {
     pub key: String,
     pub value: String,
     pub line: usize,
-    /// The line it ended at; later than `line` if it was continued.
+    /// Its last line, which differs from `line` if it was continued.
     pub line_last: usize,
 }
 
-/// `\u` without four hexadecimal digits after it; the only thing that is no properties file.
+/// `\u` without four hexadecimal digits, the only syntax error in a properties file.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct MalformedEscape {
     /// Where the entry began.
     pub line: usize,
 }
 
-/// Reads `text`. Of two entries with the same key only the later one is kept, at its own place.
+/// Parses `text`. Of two entries with the same key, the later one is kept, at its own position.
 pub fn parse(text: &str) -> Result<Vec<Entry>, MalformedEscape> {
     let mut entries = parse_all(text)?;
     let mut keys = std::collections::BTreeSet::new();
@@ -36,15 +36,15 @@ pub(crate) fn parse_all(text: &str) -> Result<Vec<Entry>, MalformedEscape> {
         let (key, value) = split(&logical);
         let key = unescape(key).ok_or(MalformedEscape { line })?;
         let value = unescape(value).ok_or(MalformedEscape { line })?;
-        // The reference trims both (`QuorumPeerConfig.parseProperties`); a key that is the same only after that
-        // would win or lose by chance there.
+        // ZooKeeper trims both (`QuorumPeerConfig.parseProperties`). If two keys are equal only after that, its choice
+        // is arbitrary.
         let (key, value) = (key.trim().to_string(), value.trim().to_string());
         entries.push(Entry { key, value, line, line_last });
     }
     Ok(entries)
 }
 
-/// What the flags of a Java machine set: `-Dkey=value`, or `-Dkey` for an empty value. All other words are left alone.
+/// The properties in JVM flags: `-Dkey=value`, or `-Dkey` for an empty value. Other words are ignored.
 pub fn of_flags(flags: &str) -> impl Iterator<Item = (String, String)> {
     flags.split_whitespace().filter_map(|word| {
         let word = word.strip_prefix("-D").filter(|word| !word.is_empty())?;
@@ -108,7 +108,7 @@ fn split(line: &str) -> (&str, &str) {
     (&line[..end], rest.trim_start_matches(is_blank))
 }
 
-/// Takes the backslashes away. `None` for a bad `\u`.
+/// Resolves escapes. `None` for an invalid `\u`.
 fn unescape(text: &str) -> Option<String> {
     let mut units: Vec<u16> = Vec::with_capacity(text.len());
     let mut chars = text.chars();

@@ -1,8 +1,7 @@
-//! Looks a row of the table up in the sources and turns the text into a typed value.
+//! Looks up a key in the sources and parses its value.
 //!
-//! Owns how values are read (`Integer.decode`, `Boolean.parseBoolean`) and what a bad one leads to: an error for keys of
-//! zoo.cfg, a warning and the default for properties, which the reference ignores in silence. Must not know what values
-//! are for.
+//! Values are parsed as in Java (`Integer.decode`, `Boolean.parseBoolean`). An invalid one is an error for keys of
+//! zoo.cfg. For properties it gives a warning and the default, which ZooKeeper uses silently.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -83,7 +82,7 @@ impl Reader {
         }
     }
 
-    /// Milliseconds of a time that is in hours unless it says otherwise (3.10's `autopurge.purgeInterval`).
+    /// A duration in milliseconds, written in hours unless it has a unit (3.10's `autopurge.purgeInterval`).
     pub fn hours_ms(&mut self, name: &str) -> Result<i64> {
         let row = self.row(name);
         let Kind::Hours { default_ms } = row.kind else { panic!("{name} is not in hours") };
@@ -94,7 +93,7 @@ impl Reader {
         }
     }
 
-    /// Bytes of a size that may carry a unit.
+    /// A size in bytes, which may have a unit.
     pub fn size(&mut self, name: &str) -> Result<u64> {
         let row = self.row(name);
         let Kind::Size { default_bytes } = row.kind else { panic!("{name} is no size") };
@@ -105,7 +104,7 @@ impl Reader {
         }
     }
 
-    /// A switch. Keys of zoo.cfg insist on true or false; elsewhere only "true" is true, as in the reference.
+    /// A boolean. Keys of zoo.cfg require true or false; elsewhere only "true" is true, as in ZooKeeper.
     pub fn flag(&mut self, name: &str) -> Result<bool> {
         let row = self.row(name);
         let found = self.sources.find(row);
@@ -193,7 +192,7 @@ impl Reader {
         })
     }
 
-    /// A host to listen at, in the spelling of [`HostPort`], with `port`.
+    /// A host to listen on, formatted as a [`HostPort`] with `port`.
     pub fn listen(&mut self, host: &str, port: u16) -> Result<HostPort> {
         let row = self.row(host);
         let Kind::Host { default } = row.kind else { panic!("{host} is no host") };
@@ -211,7 +210,7 @@ impl Reader {
         self.text_opt(name).filter(|path| !path.is_empty()).map(PathBuf::from)
     }
 
-    /// Words separated by commas, without blanks around them and without empty ones.
+    /// Comma-separated words, trimmed, without empty ones.
     pub fn list(&mut self, name: &str) -> Vec<String> {
         let row = self.row(name);
         let Kind::List { default } = row.kind else { panic!("{name} is no list") };
@@ -239,7 +238,7 @@ impl Reader {
         Ok(())
     }
 
-    /// One warning for each key that nothing knows, one for all that name a Java class.
+    /// Warns once per unknown key, and once for all keys that name a Java class.
     pub fn warn_of_keys(&mut self) {
         let mut classes = Vec::new();
         let mut warnings = Vec::new();
@@ -308,7 +307,7 @@ fn unknown(found: &Found, bare: &str) -> Warning {
     Warning { at: Some(found.at.clone()), text: format!("unknown key {}{hint}", found.key) }
 }
 
-/// A key of zoo.cfg alone, given as a property, has no effect in the reference either.
+/// ZooKeeper also ignores a zoo.cfg key that is given as a property.
 fn unknown_property(name: &str, found: &Found) -> Warning {
     let bare = name.trim_start_matches("zookeeper.");
     let text = match options::find(bare) {

@@ -1,6 +1,6 @@
-//! What configuration says to the operator: errors that stop the start, warnings that do not.
+//! Configuration errors, which prevent the start, and warnings.
 //!
-//! Owns the texts, which tests compare word for word. Must not decide what is wrong.
+//! Only the texts are here; tests compare them exactly.
 
 use std::fmt;
 
@@ -25,7 +25,7 @@ impl fmt::Display for At {
     }
 }
 
-/// Something odd that does not stop the start.
+/// A problem that does not prevent the start.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Warning {
     /// `None`: about the configuration as a whole.
@@ -51,13 +51,13 @@ pub enum ConfigError {
     /// A value that its key does not allow. `key` is shown as it was written, `value` hidden if it is a secret.
     #[error("{at}: {key}={value}: expected {allowed}")]
     Value { at: At, key: String, value: String, allowed: String },
-    /// A key that has to be there.
+    /// A required key is missing.
     #[error("{file}: {key} is not set; {advice}")]
     Missing { file: String, key: &'static str, advice: &'static str },
-    /// Keys that do not go together.
+    /// Conflicting keys.
     #[error("{at}: {text}")]
     Conflict { at: At, text: String },
-    /// The list of members.
+    /// An invalid membership.
     #[error("{at}: {error}")]
     Ensemble { at: At, error: EnsembleError },
     /// A file that cannot be read.

@@ -1,7 +1,7 @@
-//! The texts that a change of members writes: the dynamic file, and the configuration file that points to it.
+//! The files that a reconfiguration writes: the dynamic file, and the configuration file that points to it.
 //!
-//! Owns the texts (reference `QuorumPeerConfig.writeDynamicConfig` and `editStaticConfig`). Must not touch the files:
-//! whoever does writes a new file, syncs it and renames it.
+//! This module only produces the texts (ZooKeeper's `QuorumPeerConfig.writeDynamicConfig` and `editStaticConfig`). The
+//! caller writes a new file, syncs it and renames it.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -25,26 +25,26 @@ pub fn dynamic_file_name(config_file: &str, members: &Ensemble) -> String {
     format!("{config_file}.dynamic.{:x}", members.version().0)
 }
 
-/// The name of the file of a list that is proposed and not active.
+/// The file name for a proposed membership that is not active yet.
 pub fn proposed_file_name(config_file: &str) -> String {
     format!("{config_file}.dynamic.next")
 }
 
-/// The name of the copy of a configuration file that has had the members in itself.
+/// The name of the backup of a configuration file that contained the membership.
 pub fn backup_file_name(config_file: &str) -> String {
     format!("{config_file}.bak")
 }
 
-/// Whether a configuration file leaves the members to a file of their own.
+/// Whether a configuration file points to a dynamic file.
 pub fn has_dynamic_file(text: &str) -> Result<bool, MalformedEscape> {
     Ok(properties::parse(text)?.iter().any(|entry| entry.key == "dynamicConfigFile"))
 }
 
-/// The configuration file's text with all that the dynamic file says taken out, and the pointer to it put at the end.
-/// `erase_client_port`: this server's line has its client address now. Unlike the reference, which writes the keys back in
-/// any order and loses comments, every other line stays as it is.
+/// The configuration file's text without the membership, and with the pointer to the dynamic file at the end.
+/// `erase_client_port`: this server's line now has its client address. All other lines are kept, whereas ZooKeeper
+/// reorders the keys and loses comments.
 pub fn static_file(text: &str, dynamic_file: &str, erase_client_port: bool) -> Result<String, MalformedEscape> {
-    // Twice the same key: both lines go, but `parse` shows the later one only.
+    // Both lines of a duplicate key must go, but `parse` returns only the later one.
     let mut dropped = BTreeSet::new();
     let mut rest = text.to_string();
     loop {
@@ -153,7 +153,7 @@ mod tests {
         assert_eq!(dynamic_file_name("conf/zoo.cfg", &members), "conf/zoo.cfg.dynamic.100000004");
     }
 
-    /// Operators compare these lines with what they want, byte for byte, and would else change the members for ever.
+    /// Kubernetes operators compare these lines byte for byte, and would otherwise reconfigure for ever.
     #[test]
     fn a_member_that_says_everything_keeps_its_text() {
         let lines = "server.1=zk-0.zk-nodes.default.svc:2888:3888:participant;127.0.0.1:12181\n\
@@ -173,7 +173,7 @@ mod tests {
         );
         assert_eq!(static_file("clientPort=1", "C:\\x", false).unwrap(), "clientPort=1\ndynamicConfigFile=C:\\\\x\n");
         assert_eq!(static_file("", "/x", false).unwrap(), "dynamicConfigFile=/x\n");
-        // Operators take the last line over into a new file, whatever stood behind the pointer before.
+        // Kubernetes operators copy the last line into a new file, so the pointer must be last.
         let again = static_file("dynamicConfigFile=/old\ntickTime=1", "/new", false).unwrap();
         assert_eq!(again, "tickTime=1\ndynamicConfigFile=/new\n");
     }

@@ -1,4 +1,4 @@
-//! The typed groups of [`crate::Config`], each beside the function that fills it.
+//! The typed groups of [`crate::Config`], each with the function that reads it.
 
 pub(crate) mod admin;
 pub(crate) mod client;
@@ -9,12 +9,12 @@ pub(crate) mod security;
 pub(crate) mod session_secret;
 pub(crate) mod storage;
 
-/// `None` for a number that means "no limit" or "off" by being 0 or less.
+/// `None` for 0 or less, which means "no limit" or "off".
 pub(crate) fn positive<T: TryFrom<i64>>(number: i64) -> Option<T> {
     if number > 0 { Some(checked(number)) } else { None }
 }
 
-/// A number whose row in the table allows only what fits.
+/// Converts a number whose range in the table fits the type.
 pub(crate) fn checked<T: TryFrom<i64>>(number: i64) -> T {
     T::try_from(number).unwrap_or_else(|_| panic!("{number} passed its range in the table but does not fit its field"))
 }

@@ -1,6 +1,6 @@
-//! Where values come from, and which of them wins: zoo.cfg, then system properties in the order of [`crate::jvm`].
+//! The sources of values and their precedence: zoo.cfg, then system properties in the order of [`crate::jvm`].
 //!
-//! Owns the merging. Must not know what a value means. Pure: the caller hands in texts, and a closure that reads a file.
+//! This module only merges. It does no I/O: the caller passes in texts, and a closure that reads a file.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -23,7 +23,7 @@ pub struct Inputs {
     pub jvmflags: String,
 }
 
-/// What stands in place of zoo.cfg.
+/// zoo.cfg, or its substitute.
 #[derive(Clone, Debug, Default)]
 pub enum MainSource {
     /// No file: client port 2181, data in `./oxkeeper-data`.
@@ -35,14 +35,14 @@ pub enum MainSource {
         path: String,
         text: String,
     },
-    /// `port dataDir [tickTime] [maxClientCnxns]`, the reference's short form for a server on its own.
+    /// `port dataDir [tickTime] [maxClientCnxns]`, ZooKeeper's short form for a standalone server.
     Arguments(Vec<String>),
 }
 
 /// Reads a file to the end; `Ok(None)` if there is none.
 pub type ReadFile<'a> = dyn FnMut(&Path) -> io::Result<Option<String>> + 'a;
 
-/// A value and where it stands.
+/// A value and its location.
 #[derive(Clone, Debug)]
 pub(crate) struct Found {
     pub at: At,
@@ -51,7 +51,7 @@ pub(crate) struct Found {
     pub value: String,
 }
 
-/// All values, ready to be asked for.
+/// All values, ready for lookup.
 #[derive(Debug, Default)]
 pub(crate) struct Sources {
     /// What messages call the main source.
@@ -108,12 +108,12 @@ impl Sources {
         Some(Found { at: at.clone(), key: format!("-D{name}"), value: value.trim().to_string() })
     }
 
-    /// The value that counts for a row: the file's, else the first property that is set.
+    /// The effective value of a row: the file's, or else the first property that is set.
     pub fn find(&self, row: &OptionDef) -> Option<Found> {
         self.entry(row.name).or_else(|| row.properties().iter().find_map(|name| self.property(name)))
     }
 
-    /// All members of a family, by what stands in place of the star; zoo.cfg wins over properties.
+    /// All members of a family, by the suffix that matches `*`. zoo.cfg takes precedence over properties.
     pub fn family(&self, row: &OptionDef) -> BTreeMap<String, Found> {
         let prefix = row.name.trim_end_matches('*');
         let mut family = BTreeMap::new();
@@ -136,7 +136,7 @@ pub(crate) fn entry(key: &str, value: &str) -> Entry {
     Entry { key: key.to_string(), value: value.to_string(), line: 0, line_last: 0 }
 }
 
-/// Reference `ServerConfig.parse(String[])`.
+/// ZooKeeper's `ServerConfig.parse(String[])`.
 fn of_arguments(arguments: &[String]) -> Result<Vec<Entry>, ConfigError> {
     if !(2..=4).contains(&arguments.len()) {
         let text = format!(

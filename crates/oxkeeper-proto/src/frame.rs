@@ -1,18 +1,18 @@
-//! Frames of the client port: four bytes of length, then that many bytes; and, on a fresh socket only,
-//! four-letter words (reference `NIOServerCnxn.readLength`, `FourLetterCommands`).
+//! Frames of the client port: a four-byte length and the body. A new connection may send a four-letter word instead
+//! (ZooKeeper's `NIOServerCnxn.readLength`, `FourLetterCommands`).
 
-/// What stands at the start of a buffer.
+/// The start of a buffer.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Frame<'a> {
     /// A whole frame; `consumed` bytes belong to it, its length word included.
     Whole { body: &'a [u8], consumed: usize },
-    /// Not all there yet: the frame needs this many bytes in all, its length word included.
+    /// An incomplete frame, which needs this many bytes in total, including its length.
     Partial { needed: usize },
-    /// The length word cannot be one: the connection is to be closed.
+    /// The length is invalid, and the connection must be closed.
     BadLength(i32),
 }
 
-/// Looks at the front of `buffer`. Lengths above `length_max` (`jute.maxbuffer`) or below 0 are refused.
+/// Parses the start of `buffer`. Lengths above `length_max` (`jute.maxbuffer`) or below 0 are rejected.
 pub fn next(buffer: &[u8], length_max: usize) -> Frame<'_> {
     let Some(word) = buffer.first_chunk::<4>() else { return Frame::Partial { needed: 4 } };
     let length = i32::from_be_bytes(*word);
@@ -44,7 +44,7 @@ macro_rules! four_letter_words {
         impl FourLetterWord {
             pub const ALL: &'static [FourLetterWord] = &[$(FourLetterWord::$name,)*];
             pub const fn text(self) -> &'static str { match self { $(FourLetterWord::$name => $text,)* } }
-            /// The command that these first four bytes of a connection are, if they are one.
+            /// The command in a connection's first four bytes, if any.
             pub fn from_bytes(bytes: &[u8; 4]) -> Option<FourLetterWord> {
                 FourLetterWord::ALL.iter().copied().find(|w| w.text().as_bytes() == bytes)
             }
@@ -58,7 +58,7 @@ four_letter_words! {
     Stmk = "stmk"; Wchc = "wchc"; Wchp = "wchp"; Wchs = "wchs";
 }
 
-/// What a telnet client sends when its user interrupts it: recognised, and the connection closes without a word.
+/// What a telnet client sends on an interrupt. The connection is closed without a response.
 pub const TELNET_CLOSE: [u8; 4] = [0xff, 0xf4, 0xff, 0xfd];
 
 #[cfg(test)]

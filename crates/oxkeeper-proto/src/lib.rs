@@ -1,8 +1,8 @@
-//! Bytes to typed values and back; holds no state.
+//! Encodes and decodes ZooKeeper's wire and log formats. Holds no state.
 //!
-//! Owns every byte layout that crosses a socket or reaches a log: [`jute`] primitives, [`frame`]s, [`client`] records
-//! and [`txn`] records. A wire number stands here once, beside the name it belongs to.
-//! Must not know what a request means or who is asked (that is `oxkeeper-replica`), nor files.
+//! It defines every byte layout on a socket or in a log: [`jute`] primitives, [`frame`]s, [`client`] records and
+//! [`txn`] records. Each wire number is defined once, with its name. The meaning of requests belongs to
+//! `oxkeeper-replica`.
 
 pub mod client;
 pub mod election;

@@ -1,4 +1,4 @@
-//! Bytes that the reference's own client and server exchanged, and logs that the server wrote: each is read and written
+//! Bytes that ZooKeeper's own client and server exchanged, and logs that the server wrote: each is read and written
 //! again to the same bytes. Captured by `oxkeeper-golden`; the directories are named after the release.
 
 use bytes::Bytes;
@@ -147,7 +147,7 @@ fn every_captured_record_survives() {
     }
 }
 
-/// Log records are framed as checksum, length, body, end mark (inventory §4.2); zeros follow the last one.
+/// Log records are framed as checksum, length, body and end mark. Zeros follow the last one.
 fn log_bodies(path: &Path) -> Vec<Bytes> {
     let bytes = Bytes::from(fs::read(path).unwrap_or_else(|e| panic!("{}: {e}", path.display())));
     let (mut at, mut bodies) = (16, Vec::new());
@@ -174,7 +174,7 @@ fn every_logged_transaction_survives() {
             }
             for body in log_bodies(&path) {
                 let entry = TxnEntry::read(&body).unwrap_or_else(|e| panic!("{}: {e}", path.display()));
-                // A refused write changes nothing, and the reference leaves its digest out.
+                // A refused write changes nothing, and ZooKeeper leaves its digest out.
                 assert_eq!(entry.digest.is_none(), entry.txn.op() == OpCode::Error, "{version}: {entry:?}");
                 let mut written = Vec::new();
                 entry.write(&mut written);
@@ -182,7 +182,7 @@ fn every_logged_transaction_survives() {
                 seen.insert(entry.txn.op().number());
             }
         }
-        // All there are but check, which only stands inside a multi.
+        // All types except check, which occurs only inside a multi.
         assert_eq!(Vec::from_iter(seen), [-11, -10, -1, 1, 2, 5, 7, 14, 15, 16, 19, 20, 21], "{version}");
     }
 }

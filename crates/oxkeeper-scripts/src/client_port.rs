@@ -1,12 +1,11 @@
-//! Finds the port at which the server of a configuration answers: in zoo.cfg, in its own `server.N` line there or in the
-//! dynamic file, then the port for TLS. The order and the notes on the way are those of the reference's `zkServer.sh status`.
-//! Must not know what is asked there.
+//! Finds a server's client port: in zoo.cfg, in its own `server.N` line there or in the dynamic file, and last the TLS
+//! port. The order and the notes are those of ZooKeeper's `zkServer.sh status`.
 
 use crate::zoo_cfg::ZooCfg;
 use oxkeeper_config::read_text;
 use std::path::Path;
 
-/// Where a server answers.
+/// A server's client address.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ClientPort {
     pub host: String,
@@ -15,7 +14,7 @@ pub struct ClientPort {
     pub is_secure: bool,
 }
 
-/// What was found, and what `status` says on the way there, line by line.
+/// The result, and the lines that `status` prints during the search.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Search {
     pub notes: Vec<&'static str>,
@@ -28,7 +27,7 @@ const NOT_IN_SERVERS: &str = "Client port not found in the server configs";
 const TO_SECURE: &str = "Client port not found. Looking for secureClientPort in the static config.";
 const NOWHERE: &str = "Unable to find either secure or unsecure client port in any configs. Terminating.";
 
-/// Searches the configuration in this file. One that cannot be read has no port, as for the reference.
+/// Searches this configuration file. As in ZooKeeper, an unreadable one has no port.
 pub fn find(config: &Path) -> Search {
     let file = ZooCfg::read(config).unwrap_or_default();
     let mut search = Search::default();
@@ -50,7 +49,7 @@ pub fn find(config: &Path) -> Search {
     search
 }
 
-/// The part behind the semicolon of `server.N=host:port:port;[host:]port`, where N is the server's own number.
+/// The part after the semicolon of `server.N=host:port:port;[host:]port`, where N is the server's own id.
 fn of_server_line(file: &ZooCfg, host: &str, notes: &mut Vec<&'static str>) -> Option<ClientPort> {
     let data = file.value("dataDir").unwrap_or_default();
     let text = read_text(&Path::new(data).join("myid")).ok().flatten().unwrap_or_default();

@@ -1,7 +1,7 @@
-//! The surroundings of the scripts, as the reference's `zkEnv.sh` makes them: where the configuration is, where logs go, and what
-//! `zookeeper-env.sh` and `java.env` set. Must not know what a script does with them.
+//! The scripts' environment, as ZooKeeper's `zkEnv.sh` sets it up: the configuration and log locations, and the
+//! variables of `zookeeper-env.sh` and `java.env`.
 //!
-//! Variables that size and find a Java machine (JAVA_HOME, CLASSPATH, ZK_SERVER_HEAP, ...) mean nothing here and are passed over.
+//! Variables that locate or size a JVM (JAVA_HOME, CLASSPATH, ZK_SERVER_HEAP, ...) do not affect them.
 
 use crate::container::conf_dir_in_use;
 use crate::shell_file::{self, Changes};
@@ -13,25 +13,25 @@ use std::sync::OnceLock;
 const PACKAGE_CONF_DIR: &str = "/etc/oxkeeper";
 const PACKAGE_LOG_DIR: &str = "/var/log/oxkeeper";
 
-/// What a script was called with, and what it finds around itself.
+/// A script's arguments and environment.
 #[derive(Clone, Debug)]
 pub struct Environment {
     /// As it was called: `bin/zkServer.sh`.
     pub called: String,
-    /// The words behind the name, without `--config DIR`.
+    /// The arguments, without `--config DIR`.
     pub words: Vec<String>,
-    /// What differs from the variables that this process was given.
+    /// The differences from this process's environment.
     changes: Changes,
 }
 
 impl Environment {
-    /// What this process was given, and nothing else.
+    /// Only this process's arguments and environment.
     pub(crate) fn new(words: Vec<String>) -> Environment {
         Environment { words, ..Environment::empty(&std::env::args().next().unwrap_or_default()) }
     }
 
-    /// Reads the two files of the configuration's directory, if they are there. `Err`: one of them ended the script, and has been
-    /// told of.
+    /// Sources the two files in the configuration directory, if they exist. An error means that one ended the script,
+    /// which has been reported.
     pub fn read(words: Vec<String>) -> Result<Environment, ExitCode> {
         let mut environment = Environment::new(words);
         // Resolved once: a sourced file may change the working directory, and `restart` comes here again.
@@ -42,7 +42,7 @@ impl Environment {
             let dir = environment.words.drain(..2).nth(1).unwrap_or_default();
             environment.set("ZOOCFGDIR", dir);
         } else if let Some(dir) = environment.value("ZOOCFGDIR") {
-            // In a container that may not be written to it is elsewhere.
+            // A read-only container keeps it elsewhere.
             environment.set("ZOOCFGDIR", conf_dir_in_use(Path::new(&dir)).display().to_string());
         }
         if environment.value("ZOOCFGDIR").is_none() {
@@ -64,12 +64,12 @@ impl Environment {
         Ok(environment)
     }
 
-    /// Nothing but the variables of this process.
+    /// Only this process's environment.
     pub(crate) fn empty(called: &str) -> Environment {
         Environment { called: called.to_owned(), words: Vec::new(), changes: Changes::new() }
     }
 
-    /// `None` where it is not set, or to nothing.
+    /// `None` if it is unset or empty.
     pub fn value(&self, name: &str) -> Option<String> {
         let value = match self.changes.get(name) {
             Some(changed) => changed.clone(),
@@ -78,7 +78,7 @@ impl Environment {
         value.filter(|value| !value.is_empty())
     }
 
-    /// Nothing where it is not set.
+    /// Empty if it is unset.
     pub fn text(&self, name: &str) -> String {
         self.value(name).unwrap_or_default()
     }
@@ -96,13 +96,13 @@ impl Environment {
         if name.starts_with('/') { name.to_owned() } else { format!("{}/{name}", self.text("ZOOCFGDIR")) }
     }
 
-    /// The name of this machine, which stands in names of log files.
+    /// The host name, for the names of log files.
     pub fn host_name(&self) -> String {
         let of_system = || rustix::system::uname().nodename().to_string_lossy().into_owned();
         self.value("HOSTNAME").unwrap_or_else(of_system)
     }
 
-    /// A program that is started has the same surroundings.
+    /// Gives a child process the same environment.
     pub fn apply(&self, command: &mut Command) {
         for (name, value) in &self.changes {
             match value {
@@ -167,7 +167,7 @@ fn found_in_path(name: &str) -> PathBuf {
     std::env::split_paths(&dirs).map(|dir| dir.join(name)).find(|path| path.is_file()).unwrap_or_else(|| name.into())
 }
 
-/// The directory of the link that was called, and not of what it leads to: the configuration is beside the former.
+/// The directory of the link that was called, not of its target, because the configuration is next to the link.
 fn bin_dir(called: &str) -> PathBuf {
     let called = if called.contains('/') { PathBuf::from(called) } else { found_in_path(called) };
     let dir = called.parent().unwrap_or(Path::new(""));
@@ -176,7 +176,7 @@ fn bin_dir(called: &str) -> PathBuf {
     for part in whole.components() {
         match part {
             Component::CurDir => {}
-            // As a shell does it, without asking where links lead.
+            // Like a shell, without resolving links.
             Component::ParentDir => drop(plain.pop()),
             part => plain.push(part),
         }

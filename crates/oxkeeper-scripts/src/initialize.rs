@@ -1,5 +1,5 @@
-//! `zkServer-initialize.sh`: makes the directories of a new server, empty. Lines and exit codes are those of the reference's script;
-//! a directory that a server uses is left alone, also with `--force`.
+//! `zkServer-initialize.sh`: creates the empty directories of a new server. Output and exit status match ZooKeeper's
+//! script. A directory in use by a server is never touched, even with `--force`.
 
 use crate::environment::Environment;
 use crate::zoo_cfg::ZooCfg;
@@ -25,7 +25,7 @@ pub fn run(words: Vec<String>) -> ExitCode {
     let done = task(&environment).and_then(|task| initialize(&task));
     match done {
         Ok(()) => ExitCode::SUCCESS,
-        // On standard output, as the reference's.
+        // On standard output, as ZooKeeper's.
         Err(text) => {
             say(&format!("{text}\n"));
             ExitCode::from(FAILED)
@@ -111,7 +111,7 @@ fn initialize(task: &Task) -> Result<(), String> {
     write(&Path::new(data_dir).join(INITIALIZE), "")
 }
 
-/// Takes away what a server keeps in the directory, and nothing else of it.
+/// Removes the server's files from the directory, and nothing else.
 fn empty(dir: &Path) -> Result<(), String> {
     let (versions, my_id) = (dir.join(VERSION_DIR), dir.join("myid"));
     let gone = |result: io::Result<()>| {

@@ -1,6 +1,6 @@
-//! What starts, stops and asks servers, under the names that operators, charts and images call.
+//! The scripts that start, stop and query servers, under the names that operators, charts and images call.
 //!
-//! Must not know how a server works: it starts the binary, reads its configuration, and asks it by four-letter words.
+//! They treat the server as a black box: they start the binary, read its configuration and send four-letter words.
 
 pub mod client_port;
 pub mod container;
@@ -17,10 +17,10 @@ pub mod zoo_cfg;
 use std::io::Write;
 use std::process::ExitCode;
 
-/// What scripts of the reference leave with, whatever went wrong.
+/// The exit status of ZooKeeper's scripts for any failure.
 const FAILED: u8 = 1;
 
-/// Says something on standard output, at once. Whoever reads may have gone: then there is nobody to tell.
+/// Writes to standard output and flushes. A closed pipe is ignored.
 fn say(text: &str) {
     let mut out = std::io::stdout();
     let _ = out.write_all(text.as_bytes()).and_then(|()| out.flush());
@@ -36,7 +36,7 @@ fn note(line: &str) {
     let _ = writeln!(std::io::stderr(), "{line}");
 }
 
-/// A line on standard error, and the exit code that belongs to it.
+/// Prints a line on standard error, and returns the failure status.
 fn fail(line: &str) -> ExitCode {
     note(line);
     ExitCode::from(FAILED)

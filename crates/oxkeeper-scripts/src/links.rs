@@ -1,13 +1,12 @@
-//! `oxkeeper install-links`: makes the links by which the binary is called under the names of the reference's scripts. Must not know
-//! what stands behind a name.
+//! `oxkeeper install-links`: creates the links through which the binary runs as ZooKeeper's scripts.
 
 use crate::{fail, say};
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
-/// Makes a link of each name in `dir`. They lead to the `oxkeeper` of that directory where there is one, so that both can be moved
-/// together, and else to this binary. What is no link stays, unless it is to be replaced.
+/// Creates a link for each name in `dir`. They point to that directory's `oxkeeper` if it has one, so that both can be
+/// moved together, and otherwise to this binary. Other files are replaced only with `replace`.
 pub fn install(dir: &Path, names: &[&str], replace: bool) -> ExitCode {
     let done = target(dir).and_then(|target| {
         names.iter().try_for_each(|name| {

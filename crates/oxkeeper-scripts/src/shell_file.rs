@@ -1,5 +1,4 @@
-//! Reads a shell file for the variables that it sets: by a shell where there is one, else line by line. Must not know which
-//! variables matter.
+//! Reads the variables that a shell file sets, with a shell if there is one, and otherwise line by line.
 
 use crate::environment::Environment;
 use crate::{FAILED, fail, note, process_state, say};
@@ -8,10 +7,10 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::process::{Command, ExitCode, Stdio};
 
-/// Variables that were set, or taken away (`None`).
+/// Variables that were set or unset (`None`).
 pub type Changes = BTreeMap<String, Option<String>>;
 
-/// The reference's scripts are bash's, so their files may be, too.
+/// ZooKeeper's scripts are bash's, so their files may be, too.
 const SHELLS: &[&str] = &["/bin/bash", "/usr/bin/bash", "/bin/sh"];
 /// Separates the file's own output, the process state and the variables.
 const MARK: &str = "\0\0";
@@ -37,7 +36,7 @@ pub fn read(path: &Path, environment: &Environment) -> Result<Changes, ExitCode>
     };
     let report = process_state::report_script();
     let script = format!("set -a; {load}; printf '\\0\\0'; {report}; printf '\\0\\0'; exec env -0");
-    // The words are there as in the reference: some files set other variables for `start`.
+    // Pass the arguments as ZooKeeper does, because some files set other variables for `start`.
     command.args(["-c", &script, &environment.called]).args(&environment.words);
     environment.apply(&mut command);
     command.env("OXKEEPER_SHELL_FILE", path).stderr(Stdio::inherit());
@@ -68,7 +67,8 @@ fn changes(variables: &str, environment: &Environment) -> Changes {
     set.chain(gone).filter(|(name, _)| !OF_SHELL.contains(&name.as_str())).collect()
 }
 
-/// Without a shell only lines `NAME=value`, `export NAME=value` are understood, with `$NAME` in the value. Others are named.
+/// Without a shell, only `NAME=value` and `export NAME=value` are understood, with `$NAME` in the value. Other lines
+/// are reported.
 fn plain(path: &Path, text: &str, environment: &Environment) -> Result<Changes, ExitCode> {
     let (mut changes, mut known) = (Changes::new(), environment.clone());
     for (at, line) in text.lines().enumerate() {
@@ -105,7 +105,7 @@ fn assignment<'a>(line: &'a str, known: &Environment) -> Option<(&'a str, String
     let value = match (inside('\''), inside('"')) {
         (Some(literal), _) => literal.to_owned(),
         (None, Some(quoted)) => expand(quoted, known)?,
-        // What a shell would end the value at, or take for something of its own.
+        // Characters that would end the value or have a special meaning in a shell.
         (None, None) if value.contains([' ', '\t', ';', '&', '|', '<', '>', '(', '\'', '"', '#', '*', '~']) => {
             return None;
         }
@@ -114,7 +114,7 @@ fn assignment<'a>(line: &'a str, known: &Environment) -> Option<(&'a str, String
     Some((name, value))
 }
 
-/// Puts values in the place of `$NAME` and `${NAME}`. `None` where there is more than that.
+/// Expands `$NAME` and `${NAME}`. `None` for any other expansion.
 fn expand(text: &str, known: &Environment) -> Option<String> {
     if text.contains(['`', '\\']) {
         return None;

@@ -1,4 +1,4 @@
-//! How scripts speak TLS: as a user's flags say, or with what the server itself has. Must not know what is asked.
+//! TLS settings for the scripts, from the user's flags or from the server's own configuration.
 
 use crate::environment::Environment;
 use crate::four_letter::Tls;
@@ -10,14 +10,14 @@ use oxkeeper_tls::{Context, Options, Reload, TlsError};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// For a user of this process: as `CLIENT_JVMFLAGS` and the files say. `is_secure`: TLS is wanted, whatever else they say.
+/// From `CLIENT_JVMFLAGS` and the given files. `is_secure` requires TLS even if they do not.
 pub fn of_user(files: &PemFiles, is_secure: bool) -> Result<Tls, String> {
     let flags = flags(&Environment::new(Vec::new()), jvm::CLIENT)?;
     let find = |key: &str| if is_secure && key == SECURE { Some("true".into()) } else { flags.get(key).cloned() };
     client::context(&find, files, Reload::Never).transpose().map(finish).transpose()
 }
 
-/// For `status`: as the flags for clients say; if they say nothing of TLS, as [`of_server`].
+/// For `status`: from the client flags or, if they have no TLS settings, as [`of_server`].
 pub fn of_script(environment: &Environment, config: &ZooCfg) -> Result<Tls, String> {
     let flags = flags(environment, jvm::CLIENT)?;
     if !flags.keys().any(|key| key.starts_with(PREFIX)) {
@@ -27,8 +27,9 @@ pub fn of_script(environment: &Environment, config: &ZooCfg) -> Result<Tls, Stri
     client::context(&find, &PemFiles::default(), Reload::Never).transpose().map(finish).transpose()
 }
 
-/// For a probe beside the server, which has no certificate of its own: it shows the server's, whose issuer the server most likely trusts. Whoever
-/// answers is believed. The probe tells no secret, and would restart a server whose new certificate is not in use yet.
+/// For a local probe without a certificate of its own. It presents the server's, whose CA the server most likely
+/// trusts. It does not verify the server: it sends no secret, and would otherwise restart a server that does not use
+/// its new certificate yet.
 pub fn of_server(environment: &Environment, config: &ZooCfg) -> Result<Tls, String> {
     let flags = flags(environment, jvm::SERVER)?;
     let find = |key: &str| {
@@ -37,7 +38,7 @@ pub fn of_server(environment: &Environment, config: &ZooCfg) -> Result<Tls, Stri
     };
     let options = client::options(&client::without_crls(&find)).map_err(|error| error.to_string())?;
     let probe = Context::for_probe(options.clone()).or_else(|error| {
-        // The server may go on with what it has read before, and its refusal is an answer, too.
+        // The server may still use the store that it loaded earlier, and a refusal also shows that it is alive.
         note(&format!("{error}; probing without a client certificate"));
         Context::for_probe(Options { key_store: None, ..options })
     });

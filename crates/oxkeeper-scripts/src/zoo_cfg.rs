@@ -1,4 +1,4 @@
-//! Single values of a configuration, for those who ask about a server without starting one. Must not know what keys mean.
+//! Single configuration values, for commands that query a server without starting one.
 
 use oxkeeper_config::{is_misspelling, properties, read_text};
 use std::io;
@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 pub struct ZooCfg(Vec<properties::Entry>);
 
 impl ZooCfg {
-    /// An error says what to do about it.
+    /// An error includes the next step.
     pub fn read(path: &Path) -> Result<ZooCfg, String> {
         let shown = path.display();
         let text = read_text(path).and_then(|text| text.ok_or_else(|| io::ErrorKind::NotFound.into()));
@@ -29,7 +29,7 @@ impl ZooCfg {
         Ok(ZooCfg(entries))
     }
 
-    /// `None` for nothing, too.
+    /// `None` if it is unset or empty.
     pub fn value(&self, key: &str) -> Option<&str> {
         self.0.iter().find(|entry| entry.key == key).map(|entry| entry.value.as_str()).filter(|value| !value.is_empty())
     }
@@ -38,12 +38,12 @@ impl ZooCfg {
         self.0.iter().map(|entry| entry.key.as_str()).find(|written| is_misspelling(written, key))
     }
 
-    /// Where snapshots are, and `myid`.
+    /// The directory of the snapshots and `myid`.
     pub fn data_dir(&self) -> Option<PathBuf> {
         self.value("dataDir").map(PathBuf::from)
     }
 
-    /// Where logs are, if not there.
+    /// The transaction log directory, if it is separate.
     pub fn data_log_dir(&self) -> Option<PathBuf> {
         self.value("dataLogDir").map(PathBuf::from)
     }

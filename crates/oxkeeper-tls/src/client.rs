@@ -1,14 +1,14 @@
-//! The settings of a client, by the names that ZooKeeper's clients know (reference `ZKClientConfig`, `ClientX509Util`).
+//! Client TLS settings, under the names of ZooKeeper's properties (`ZKClientConfig`, `ClientX509Util`).
 //!
-//! Must not know where the properties stand: each caller finds them in its own way.
+//! Each caller supplies its own property lookup.
 
 use crate::options::{Options, StoreFile, StoreKind};
 use crate::{Context, Reload, TlsError};
 use std::path::PathBuf;
 
-/// Whether there is to be TLS at all.
+/// Enables TLS.
 pub const SECURE: &str = "zookeeper.client.secure";
-/// What all others begin with.
+/// The prefix of all other properties.
 pub const PREFIX: &str = "zookeeper.ssl.";
 const CRL: &str = "zookeeper.ssl.crl";
 const OCSP: &str = "zookeeper.ssl.ocsp";
@@ -17,12 +17,12 @@ const CRL_FILE: &str = "zookeeper.ssl.crl.location";
 /// Finds the value of a property.
 pub type Find<'a> = dyn Fn(&str) -> Option<String> + 'a;
 
-/// PEM files that a user has named; with any of them there is to be TLS.
+/// PEM files named by the user. Any of them enables TLS.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct PemFiles {
-    /// Issuers to be trusted.
+    /// The trusted CAs.
     pub issuers: Option<PathBuf>,
-    /// Who we are; the key may be in the same file.
+    /// The client certificate. The key may be in the same file.
     pub certificate: Option<PathBuf>,
     pub key: Option<PathBuf>,
 }
@@ -49,7 +49,7 @@ fn crl_file(find: &Find) -> Option<PathBuf> {
     find(CRL_FILE).filter(|path| !path.is_empty()).map(PathBuf::from)
 }
 
-/// What a user has asked for, by properties, by files, or by both: then the files count. `None`: no TLS.
+/// The options from properties and files; the files take precedence. `None` means no TLS.
 pub fn wanted(find: &Find, files: &PemFiles) -> Result<Option<Options>, TlsError> {
     if !is_true(find, SECURE, false)? && *files == PemFiles::default() {
         return Ok(None);
@@ -69,7 +69,7 @@ pub fn wanted(find: &Find, files: &PemFiles) -> Result<Option<Options>, TlsError
     Ok(Some(options))
 }
 
-/// What the properties `zookeeper.ssl.*` ask for. Without a trust store the issuers that this system trusts are believed, as with Java.
+/// The options from the properties `zookeeper.ssl.*`. Without a trust store, the system's CAs are trusted, as in Java.
 pub fn options(find: &Find) -> Result<Options, TlsError> {
     check(find)?;
     let defaults = Options::new(PREFIX);
@@ -115,7 +115,7 @@ fn of_system() -> Option<StoreFile> {
     openssl_probe::probe().cert_file.map(StoreFile::pem)
 }
 
-/// Without these somebody would be believed whom the user does not want to be.
+/// Rejects unsupported settings, because ignoring them would trust more peers than the user intends.
 fn check(find: &Find) -> Result<(), TlsError> {
     let unchecked = |setting| format!("{setting}: this program does not check revocation; remove this setting");
     if is_true(find, CRL, false)? {

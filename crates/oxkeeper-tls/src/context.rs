@@ -1,7 +1,8 @@
-//! What a side shows and whom it believes, out of its options: settings of `rustls` for servers and for clients, read anew when the files
-//! change where that is wanted.
+//! Builds the `rustls` server and client configurations from the options, and optionally reloads them when the files
+//! change.
 //!
-//! Sessions are not resumed: each handshake is judged by the stores as they are now, and connections last long.
+//! Sessions are not resumed, so that each handshake is checked against the current stores. Connections are long-lived
+//! anyway.
 
 use crate::default_provider;
 use crate::expiry::{self, Lifetime};
@@ -24,7 +25,7 @@ use std::path::Path;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError, RwLock};
 use std::time::{Duration, Instant};
 
-/// Between two looks whether the files have changed.
+/// The interval between checks for changed files.
 pub(crate) const LOOK_PAUSE: Duration = Duration::from_secs(1);
 
 /// Whether files that change are read again.
@@ -35,14 +36,14 @@ pub enum Reload {
     WhenChanged,
 }
 
-/// Both ends' settings.
+/// The server and client configurations.
 #[derive(Debug)]
 pub struct Context {
     pub options: Options,
-    /// What of the options cannot be had, where enough is left.
+    /// Unsupported options that did not prevent loading.
     pub warnings: Vec<String>,
     loaded: RwLock<Loaded>,
-    /// `None`: nobody looks.
+    /// `None` if files are not reloaded.
     watch: Option<Mutex<Watch>>,
     pub(crate) one_frame_per_record: bool,
     pub(crate) localhost_clients: bool,
@@ -75,15 +76,15 @@ struct Watch {
     stamps: Vec<Stamp>,
 }
 
-/// Changes with the file: modified when, how long, which.
+/// Identifies a file's version by modification time, size and inode.
 pub(crate) type Stamp = Option<(i64, i64, u64, u64)>;
 
 impl Context {
-    /// For the accepting side: there has to be a key store, and a trust store if client certificates are required.
+    /// For the accepting side. It needs a key store, and a trust store if client certificates are required.
     pub fn for_server(options: Options, reload: Reload) -> Result<Context, TlsError> {
         Context::load(options, reload, true, false)
     }
-    /// For the dialling side: there has to be a trust store.
+    /// For the dialling side. It needs a trust store.
     pub fn for_client(options: Options, reload: Reload) -> Result<Context, TlsError> {
         Context::load(options, reload, false, true)
     }
@@ -91,8 +92,8 @@ impl Context {
         Context::load(options, reload, true, true)
     }
 
-    /// For asking a server of this machine how it is: shows what the key store has, if there is one, and believes whoever answers, so nothing
-    /// secret must go over it.
+    /// For probing a local server. It presents the key store's certificate, if any, and does not verify the server, so
+    /// nothing secret may be sent.
     pub fn for_probe(options: Options) -> Result<Context, TlsError> {
         let mut warnings = Vec::new();
         let provider =
@@ -102,7 +103,7 @@ impl Context {
         let config = client(&options, &provider, &versions, keys, Arc::new(OfAnybody(provider.clone())))?;
         Ok(Context { options, warnings, ..Context::of_client(Arc::new(config)) })
     }
-    /// For the dialling side, with settings that are ready.
+    /// For the dialling side, from an existing `rustls` configuration.
     pub fn of_client(config: Arc<ClientConfig>) -> Context {
         let loaded = RwLock::new(Loaded { server: None, client: Some(config), keys: None, trust: None });
         Context {
@@ -250,7 +251,7 @@ impl Context {
         self.current().server.expect("it was loaded for a server")
     }
 
-    /// For the next connection that is dialled. `address`: where its host is; a certificate for that does as well.
+    /// For the next connection that is dialled. A certificate for the host's `address` is accepted too.
     pub fn client(&self, address: Option<IpAddr>) -> Arc<ClientConfig> {
         let Loaded { client, trust, .. } = self.current();
         let config = client.expect("it was loaded for a client");
@@ -266,7 +267,7 @@ impl Context {
 
     fn current(&self) -> Loaded {
         if let Some(watch) = &self.watch
-            // Somebody else is looking.
+            // Skip the check if another thread is making it.
             && let Ok(mut watch) = watch.try_lock()
             && watch.looked.elapsed() >= LOOK_PAUSE
         {
@@ -378,7 +379,7 @@ fn keys(
     Ok(Some(Arc::new(keys)))
 }
 
-/// What the library has against a combination of settings.
+/// The error for a combination of settings that `rustls` rejects.
 fn unfit(options: &Options, error: &rustls::Error) -> TlsError {
     TlsError::Settings(format!("{}: no configured cipher suite fits the enabled protocols: {error}", options.key("*")))
 }
@@ -446,7 +447,7 @@ fn versions(options: &Options, warnings: &mut Vec<String>) -> Result<Vec<&'stati
     Ok(versions)
 }
 
-/// The suites that are named and can be had, in the order of their naming.
+/// The configured suites that are supported, in the configured order.
 fn suites(options: &Options, warnings: &mut Vec<String>) -> Result<Vec<SupportedCipherSuite>, TlsError> {
     let all = default_provider().cipher_suites;
     if options.cipher_suites.is_empty() {
@@ -471,7 +472,7 @@ fn suites(options: &Options, warnings: &mut Vec<String>) -> Result<Vec<Supported
     Ok(found)
 }
 
-/// The library calls those of TLS 1.3 by another name.
+/// `rustls` has different names for the TLS 1.3 suites.
 fn iana_name(suite: &SupportedCipherSuite) -> String {
     format!("{:?}", suite.suite()).replace("TLS13_", "TLS_")
 }

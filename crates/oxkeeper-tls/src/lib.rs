@@ -1,19 +1,19 @@
 //! TLS as ZooKeeper sets it up, for servers, clients and tools.
 //!
-//! | what | module |
+//! | Topic | Module |
 //! |---|---|
-//! | the settings, as the keys `ssl.*` have them | [`options`] |
-//! | those of a client, by ZooKeeper's properties `zookeeper.ssl.*` | [`client`] |
-//! | key stores and trust stores: PEM, PKCS12, JKS, BCFKS | [`store`] |
-//! | both together, checked: what a side shows, and whom it believes | [`context`] |
-//! | whether a certificate is believed | [`trust`] |
-//! | whether it is the one of a host | [`names`] |
-//! | its subject, as Java prints it | [`subject`] |
-//! | a connection of the standard library under TLS | [`stream`] |
+//! | The settings of the keys `ssl.*` | [`options`] |
+//! | Client settings from ZooKeeper's properties `zookeeper.ssl.*` | [`client`] |
+//! | Key stores and trust stores: PEM, PKCS12, JKS, BCFKS | [`store`] |
+//! | Validated settings and stores, ready for handshakes | [`context`] |
+//! | Certificate verification | [`trust`] |
+//! | Host name verification | [`names`] |
+//! | A certificate's subject, as Java prints it | [`subject`] |
+//! | TLS over a standard library socket | [`stream`] |
 //!
 //! A program with an async runtime takes the `rustls` settings out of a [`Context`]; all others use a [`Stream`].
 //!
-//! Must not know what is said over a connection, nor where settings come from.
+//! This crate knows neither the application protocol nor the source of the settings.
 
 mod asn1;
 pub mod client;
@@ -45,7 +45,7 @@ pub use rustls;
 pub use store::StoreError;
 pub use stream::Stream;
 
-/// Why there is no TLS. The text says which setting is wrong, and what to do.
+/// Why TLS cannot be set up. The message names the setting and the next step.
 #[derive(Debug, thiserror::Error)]
 pub enum TlsError {
     #[error("{key}: {error}")]

@@ -1,4 +1,4 @@
-//! Whether a certificate is the one of a host: by its alternative names, or without any by its common name (reference
+//! Host name verification, by a certificate's alternative names or, if it has none, its common name (ZooKeeper's
 //! `ZKHostnameVerifier`).
 
 use crate::subject;
@@ -7,7 +7,7 @@ use std::net::IpAddr;
 use x509_parser::extensions::GeneralName;
 use x509_parser::prelude::{FromDer, X509Certificate};
 
-/// `host`: a name, or an address in text. The error says what the certificate has instead.
+/// `host` is a name or an IP address. The error lists the certificate's names.
 pub fn check(certificate: &CertificateDer<'_>, host: &str) -> Result<(), String> {
     let (_, parsed) =
         X509Certificate::from_der(certificate).map_err(|error| format!("the certificate cannot be read: {error}"))?;

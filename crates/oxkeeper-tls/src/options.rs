@@ -3,20 +3,20 @@
 use std::fmt;
 use std::path::{Path, PathBuf};
 
-/// What `ssl.*` or `ssl.quorum.*` say.
+/// The settings under `ssl.*` or `ssl.quorum.*`.
 #[derive(Clone, Debug)]
 pub struct Options {
-    /// What the keys begin with, for messages: `ssl.`, `ssl.quorum.`, `zookeeper.ssl.`.
+    /// The keys' prefix, for messages: `ssl.`, `ssl.quorum.`, `zookeeper.ssl.`.
     pub prefix: &'static str,
-    /// What this side shows of itself.
+    /// This side's key and certificate.
     pub key_store: Option<StoreFile>,
-    /// Whom it believes.
+    /// The trusted certificates.
     pub trust_store: Option<StoreFile>,
     /// Versions by Java's names, as `TLSv1.3`.
     pub protocols: Vec<String>,
     /// Cipher suites by their IANA names; empty: all that are built in.
     pub cipher_suites: Vec<String>,
-    /// Whether clients must show a certificate.
+    /// Whether clients must present a certificate.
     pub client_auth: ClientAuth,
     /// Whether a server's certificate must name the host that was dialled.
     pub server_names: bool,
@@ -25,7 +25,7 @@ pub struct Options {
 }
 
 impl Options {
-    /// As ZooKeeper has them where nothing is set, for keys that begin so.
+    /// ZooKeeper's defaults, for keys with this prefix.
     pub fn new(prefix: &'static str) -> Options {
         Options {
             prefix,
@@ -48,31 +48,32 @@ impl Options {
 /// A file with keys or certificates.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct StoreFile {
-    /// Or a directory of PEM files as Kubernetes mounts a secret: `tls.crt` and `tls.key`, and `ca.crt` with those to be trusted.
+    /// May also be a directory of PEM files, as Kubernetes mounts a secret: `tls.crt`, `tls.key`, and the trusted
+    /// `ca.crt`.
     pub path: PathBuf,
-    /// A PEM file with the key, where that is not in the file with its certificate.
+    /// A PEM file with the key, if that is separate from the certificate.
     pub key_path: Option<PathBuf>,
     pub password: Password,
     /// A file with the password; it wins over `password`.
     pub password_path: Option<PathBuf>,
-    /// `None`: by the file's ending.
+    /// `None`: by the file's extension.
     pub kind: Option<StoreKind>,
 }
 
 impl StoreFile {
-    /// A store without a password, of the kind that its ending tells.
+    /// A store without a password, whose type follows from its extension.
     pub fn new(path: impl Into<PathBuf>) -> StoreFile {
         StoreFile { path: path.into(), key_path: None, password: Password::default(), password_path: None, kind: None }
     }
-    /// A PEM file, whatever its ending.
+    /// A PEM file, whatever its extension.
     pub fn pem(path: impl Into<PathBuf>) -> StoreFile {
         StoreFile { kind: Some(StoreKind::Pem), ..StoreFile::new(path) }
     }
-    /// Where its content is, if it is a key store.
+    /// Its files as a key store.
     pub(crate) fn key_files(&self) -> Vec<PathBuf> {
         self.files(&["tls.crt", "tls.key"])
     }
-    /// Where its content is, if it is a trust store.
+    /// Its files as a trust store.
     pub(crate) fn trust_files(&self) -> Vec<PathBuf> {
         self.files(&["ca.crt"])
     }
@@ -84,7 +85,7 @@ impl StoreFile {
     }
 }
 
-/// Text that never shows in logs.
+/// Text that never appears in logs.
 #[derive(Clone, PartialEq, Eq, Default)]
 pub struct Password(String);
 
@@ -109,7 +110,7 @@ impl fmt::Debug for Password {
     }
 }
 
-/// The forms of stores.
+/// Store formats.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum StoreKind {
     Jks,
@@ -130,7 +131,7 @@ impl StoreKind {
             _ => None,
         }
     }
-    /// By the file's ending (reference `KeyStoreFileType.fromFilename`).
+    /// By the file's extension (ZooKeeper's `KeyStoreFileType.fromFilename`).
     pub fn of_file(path: &Path) -> Option<StoreKind> {
         match path.extension()?.to_str()? {
             "jks" => Some(StoreKind::Jks),
@@ -142,11 +143,11 @@ impl StoreKind {
     }
 }
 
-/// Whether the other side must show a certificate.
+/// Whether the peer must present a certificate.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ClientAuth {
     None,
-    /// It is asked for one, and may have none.
+    /// A certificate is requested, but optional.
     Want,
     Need,
 }

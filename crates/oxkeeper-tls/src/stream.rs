@@ -1,15 +1,15 @@
-//! A connection of the standard library under TLS, for any number of threads: it does what the plain one does.
+//! TLS over a standard library socket. It behaves like the plain socket, and can be shared between threads.
 //!
-//! Nothing waits while the state of TLS is locked: the socket is only ever asked for what is there, and who may wait does so outside. So a
-//! thread that reads and one that writes do not hold up each other.
+//! No call blocks while the TLS state is locked: socket operations under the lock are non-blocking, and callers wait
+//! outside it. So a reader and a writer do not delay each other.
 //!
-//! What holds always:
-//! - Ciphertext that the socket does not take belongs to plaintext that its writer was told is not taken yet. The writer offers the same
-//!   bytes again, as with a plain socket, and so sends the rest of it. Nothing lies here that nobody would send.
-//! - A read takes no more off the socket than has room with the caller, if that is [`RECORD_BYTES_MAX`] or more. So what waits to be
-//!   read is still in the socket, which tells of it, and never only here.
+//! Invariants:
+//! - Ciphertext that the socket has not accepted belongs to plaintext that was reported as not written. The writer
+//!   offers the same bytes again, as with a plain socket, which sends the rest. So no output is stranded here.
+//! - A read takes no more from the socket than fits the caller's buffer, if that has at least [`RECORD_BYTES_MAX`]. So
+//!   unread input remains in the socket, where polling sees it.
 //!
-//! The handshake is a part of the first calls. An accepting side that takes plain connections too tells them apart by their first byte.
+//! The first calls perform the handshake. A listener that also accepts plaintext detects TLS by the first byte.
 
 mod frames;
 
@@ -27,14 +27,14 @@ use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-/// The longest record with its header, and more.
+/// An upper bound on a record with its header.
 pub const RECORD_BYTES_MAX: usize = HEADER_BYTES + (16 << 10) + 2048;
 const HEADER_BYTES: usize = 5;
-/// Ciphertext that is taken off the socket at once.
+/// The most ciphertext that is read from the socket at once.
 const TAKEN_BYTES_MAX: usize = 32 << 10;
-/// Plaintext that is encrypted and sent at once.
+/// The most plaintext that is encrypted and sent at once.
 const SENT_BYTES_MAX: usize = 64 << 10;
-/// Who waits for the end of a handshake that another thread may bring about looks again after this.
+/// The polling interval while another thread may be completing the handshake.
 const HANDSHAKE_PAUSE: Duration = Duration::from_millis(20);
 
 #[cfg(not(target_vendor = "apple"))]
@@ -43,13 +43,13 @@ const SEND_FLAGS: SendFlags = SendFlags::DONTWAIT.union(SendFlags::NOSIGNAL);
 #[cfg(target_vendor = "apple")]
 const SEND_FLAGS: SendFlags = SendFlags::DONTWAIT;
 
-/// How far a connection has come.
+/// A connection's progress.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[repr(u8)]
 pub enum Stage {
-    /// Nothing has come that would tell whether it is TLS.
+    /// No byte has arrived yet to show whether it uses TLS.
     Unknown,
-    /// It goes without TLS.
+    /// It is plaintext.
     Plain,
     Handshake,
     Secured,
@@ -59,17 +59,17 @@ pub enum Stage {
 pub struct Stream {
     socket: TcpStream,
     context: Arc<Context>,
-    /// Clients without TLS are taken, too.
+    /// Plaintext clients are accepted too.
     plain_too: bool,
     client_hosts: Vec<String>,
     stage: AtomicU8,
     nonblocking: AtomicBool,
-    /// Microseconds; 0 is for ever.
+    /// In microseconds; 0 is no timeout.
     read_timeout: AtomicU64,
     write_timeout: AtomicU64,
     /// Decrypted and not read, which only happens with a small buffer.
     left: AtomicUsize,
-    /// The last read has found the end of what had arrived.
+    /// The last read consumed all available input.
     emptied: AtomicBool,
     session: Mutex<Session>,
 }
@@ -77,31 +77,31 @@ pub struct Stream {
 #[derive(Debug)]
 struct Session {
     connection: Option<Connection>,
-    /// For the connection that begins with the first byte.
+    /// Used once the first byte shows that the connection uses TLS.
     config: Option<Arc<ServerConfig>>,
-    /// The beginning of a record.
+    /// A partial record.
     record: Vec<u8>,
-    /// Plaintext that was encrypted, and that the writer was told is not taken yet.
+    /// The length of the plaintext that is encrypted, but was reported as not written.
     withheld: usize,
     /// Present if each frame starts a new record.
     frames: Option<Frames>,
-    /// Why there is nothing more.
+    /// The error that ended the connection.
     broken: Option<String>,
 }
 
 impl Stream {
-    /// A connection that was accepted. `plain_too`: it may go without TLS.
+    /// Wraps an accepted connection. With `plain_too`, it may be plaintext.
     pub fn accept(socket: TcpStream, context: &Arc<Context>, plain_too: bool) -> Stream {
         Stream::new(socket, context, plain_too, None, Some(context.server()))
     }
-    /// Where clients have to come from the host that their certificate names, one of these does as well, wherever they come from.
+    /// With client host name verification, also accepts a certificate for one of these hosts from any address.
     pub fn with_client_hosts(mut self, hosts: Vec<String>) -> Stream {
         self.client_hosts = hosts;
         self
     }
 
-    /// A connection that was dialled, or is about to be there. `host`: as it was dialled, a name or an address. `address`: where that is; a
-    /// certificate for the address does as well.
+    /// Wraps a dialled connection, which may still be connecting. `host` is the name or address that was dialled. A
+    /// certificate for its resolved `address` is accepted too.
     pub fn connect(
         socket: TcpStream,
         context: &Arc<Context>,
@@ -126,7 +126,7 @@ impl Stream {
         if let Some(connection) = &mut connection {
             connection.set_buffer_limit(None);
         }
-        // As the socket was told.
+        // Adopt the socket's blocking mode.
         let nonblocking = rustix::fs::fcntl_getfl(&socket).is_ok_and(|flags| flags.contains(OFlags::NONBLOCK));
         let frames = context.one_frame_per_record.then(Frames::default);
         let session = Session { connection, config, record: Vec::new(), withheld: 0, frames, broken: None };
@@ -145,7 +145,7 @@ impl Stream {
         }
     }
 
-    /// The connection below, for its addresses and options. Nothing must be read from it or written to it.
+    /// The underlying socket, for its addresses and options. Do not read from it or write to it.
     pub fn socket(&self) -> &TcpStream {
         &self.socket
     }
@@ -164,13 +164,13 @@ impl Stream {
         self.session.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The subject of the other side's certificate, where it has shown one.
+    /// The subject of the peer's certificate, if it presented one.
     pub fn peer_subject(&self) -> Option<String> {
         let session = self.session();
         subject::subject(session.connection.as_ref()?.peer_certificates()?.first()?)
     }
 
-    // ---- as a plain connection
+    // The interface of a plain socket
 
     pub fn set_nonblocking(&self, nonblocking: bool) {
         self.nonblocking.store(nonblocking, Ordering::Relaxed);
@@ -184,7 +184,7 @@ impl Stream {
         self.write_timeout.store(duration.map_or(0, |duration| duration.as_micros() as u64), Ordering::Relaxed);
     }
 
-    /// Comes as far with the handshake as goes without waiting; true behind its end.
+    /// Advances the handshake without blocking. Returns whether it is complete.
     pub fn shake_hands(&self) -> io::Result<bool> {
         match self.settle(&mut self.session()) {
             Ok(_) => Ok(true),
@@ -192,7 +192,7 @@ impl Stream {
             Err(error) => Err(error),
         }
     }
-    /// Waits for the end of the handshake, at most so long.
+    /// Waits up to `patience` for the handshake to complete.
     pub fn finish_handshake(&self, patience: Duration) -> io::Result<()> {
         self.patiently(true, patience, PollFlags::IN, || self.settle(&mut self.session()).map(|_| ())).map_err(
             |error| match error.kind() {
@@ -202,15 +202,15 @@ impl Stream {
         )
     }
 
-    /// Reads. Where nothing is there, `waits` decides whether it waits, or fails with `WouldBlock`.
+    /// Reads. Without input it blocks if `waits`, and otherwise fails with `WouldBlock`.
     pub fn receive(&self, into: &mut [u8], waits: bool) -> io::Result<usize> {
         self.patiently(waits, timeout(&self.read_timeout), PollFlags::IN, || self.read_now(into))
     }
-    /// Writes what goes without waiting.
+    /// Writes as much as possible without blocking.
     pub fn send_now(&self, bytes: &[u8]) -> io::Result<usize> {
         self.write_now(bytes)
     }
-    /// Waits until there may be something to read, or the end, and leaves it there.
+    /// Waits until input or EOF may be available, without consuming it.
     pub fn wait_readable(&self) -> io::Result<()> {
         if self.left.load(Ordering::Acquire) > 0 {
             return Ok(());
@@ -219,15 +219,15 @@ impl Stream {
         let until = Instant::now().checked_add(patience).filter(|_| !patience.is_zero());
         if self.wait(PollFlags::IN, until)? { Ok(()) } else { Err(ErrorKind::WouldBlock.into()) }
     }
-    /// Bytes that have arrived and were not read; more than will be read, as records have headers.
+    /// The number of unread bytes. It includes record headers, so reads return fewer.
     pub fn arrived(&self) -> usize {
         self.left.load(Ordering::Acquire) + rustix::io::ioctl_fionread(&self.socket).unwrap_or(0) as usize
     }
-    /// Whether the last read has left nothing, so that the next news is an event of the socket.
+    /// Whether the last read consumed everything, so that new input will raise a socket event.
     pub fn is_emptied(&self) -> bool {
         self.emptied.load(Ordering::Relaxed)
     }
-    /// Ends it. The other side is told that this was the end, unless there is something half sent.
+    /// Shuts the connection down. Sends close_notify unless a record is partly sent.
     pub fn shutdown(&self, how: Shutdown) -> io::Result<()> {
         if how != Shutdown::Read {
             self.say_goodbye();
@@ -244,14 +244,14 @@ impl Stream {
             && !connection.wants_write()
         {
             connection.send_close_notify();
-            // Who does not take it finds the end of the connection instead.
+            // If this fails, the peer sees EOF instead.
             let _ = flush(&self.socket, connection);
         }
     }
 
-    // ---- what goes at once
+    // Non-blocking operations
 
-    /// Leads through the handshake; the stage behind it is `Plain` or `Secured`.
+    /// Drives the handshake, after which the stage is `Plain` or `Secured`.
     fn settle(&self, session: &mut Session) -> io::Result<Stage> {
         match self.stage() {
             stage @ (Stage::Plain | Stage::Secured) => return Ok(stage),
@@ -259,7 +259,7 @@ impl Stream {
             Stage::Unknown => {
                 let mut first = [0];
                 let (n, _) = rustix::net::recv(&self.socket, &mut first, RecvFlags::DONTWAIT | RecvFlags::PEEK)?;
-                // The types of records; nothing that is said here without TLS begins so.
+                // The TLS record types. No plaintext message of ours starts with one.
                 let is_tls = n > 0 && matches!(first[0], 20..=24);
                 if !is_tls && self.plain_too {
                     self.enter(Stage::Plain);
@@ -295,7 +295,7 @@ impl Stream {
         }
     }
 
-    /// A client has to come from where its certificate says.
+    /// The client's address must match its certificate.
     fn check_name(&self, session: &mut Session) -> io::Result<()> {
         let (options, connection) = (&self.context.options, session.connection.as_ref());
         let Some(Connection::Server(connection)) = connection.filter(|_| options.client_names) else { return Ok(()) };
@@ -330,7 +330,7 @@ impl Stream {
             }
             let room = match (into.len() - filled).saturating_sub(session.record.len()) {
                 0 if filled > 0 => break Ok(()),
-                // A small buffer: the record has to come in all the same.
+                // Even with a small buffer, the whole record must be read.
                 0 => session.missing(),
                 room => room,
             };
@@ -345,11 +345,11 @@ impl Stream {
         };
         let left = session.connection.as_mut().and_then(|c| c.process_new_packets().ok());
         self.left.store(left.map_or(0, |state| state.plaintext_bytes_to_read()), Ordering::Release);
-        // What went wrong behind something that was read is met again by the next read.
+        // An error after some data was read recurs on the next read.
         taken.map(|()| filled).or_else(|error| if filled > 0 { Ok(filled) } else { Err(error) })
     }
 
-    /// Record by record, so that the library never holds much.
+    /// Decrypts record by record, so that `rustls` buffers little.
     fn decrypt_into(&self, session: &mut Session, into: &mut [u8], filled: &mut usize) -> io::Result<()> {
         while session.has_record() {
             self.decrypt(session)?;
@@ -362,7 +362,7 @@ impl Stream {
         Ok(())
     }
 
-    /// Gives the library the first record, where it is whole.
+    /// Passes the first record to `rustls`, if it is complete.
     fn decrypt(&self, session: &mut Session) -> io::Result<()> {
         if !session.has_record() {
             return Ok(());
@@ -380,7 +380,7 @@ impl Stream {
             session.record = Vec::new();
         }
         let Some(why) = why else { return Ok(()) };
-        // The other side is told; it may have gone.
+        // Send the alert; the peer may be gone.
         let _ = flush(&self.socket, connection);
         Err(session.fail(format!("TLS: {}", describe(&why, self.context.options.prefix))))
     }
@@ -417,7 +417,7 @@ impl Stream {
         Ok(taken)
     }
 
-    // ---- waiting
+    // Blocking
 
     fn patiently<T>(
         &self,
@@ -439,7 +439,7 @@ impl Stream {
         }
     }
 
-    /// Waits for the socket, without the lock; false where the time is over.
+    /// Waits for the socket without the lock. Returns false on timeout.
     fn wait(&self, wanted: PollFlags, until: Option<Instant>) -> io::Result<bool> {
         loop {
             let left = until.map(|until| until.saturating_duration_since(Instant::now()));
@@ -502,14 +502,14 @@ impl Session {
         }
     }
 
-    /// The length of the record that has begun, with its header; that of a header alone where not even this is there.
+    /// The length of the partial record with its header, or that of a header if even this is incomplete.
     fn record_bytes(&self) -> usize {
         match self.record.get(3..HEADER_BYTES) {
             Some(length) => HEADER_BYTES + usize::from(u16::from_be_bytes([length[0], length[1]])),
             None => HEADER_BYTES,
         }
     }
-    /// The library tells what is wrong with one that is too long.
+    /// `rustls` reports the error for an oversized record.
     fn has_record(&self) -> bool {
         let length = self.record_bytes();
         self.record.len() >= HEADER_BYTES && (self.record.len() >= length || length > RECORD_BYTES_MAX)
@@ -518,7 +518,7 @@ impl Session {
         self.record_bytes().saturating_sub(self.record.len()).max(1)
     }
 
-    /// Takes so many bytes off the socket at most.
+    /// Reads up to `bytes_max` from the socket.
     fn fill(&mut self, socket: &TcpStream, bytes_max: usize) -> io::Result<usize> {
         let mut taken = [0; TAKEN_BYTES_MAX];
         let (n, _) = rustix::net::recv(socket, &mut taken[..bytes_max.min(TAKEN_BYTES_MAX)], RecvFlags::DONTWAIT)?;
@@ -526,7 +526,7 @@ impl Session {
         Ok(n)
     }
 
-    /// 0 is the end; `WouldBlock`: there is none.
+    /// Returns 0 at EOF, and `WouldBlock` if there is no plaintext.
     fn take_plaintext(&mut self, into: &mut [u8]) -> io::Result<usize> {
         self.check()?;
         self.connection.as_mut().expect("it is secured").reader().read(into)
@@ -545,7 +545,7 @@ fn flush(socket: &TcpStream, connection: &mut Connection) -> io::Result<()> {
     Ok(())
 }
 
-/// A socket that is written without waiting.
+/// Writes to a socket without blocking.
 struct Now<'s>(&'s TcpStream);
 
 impl Write for Now<'_> {

@@ -1,14 +1,14 @@
-//! The subject of a certificate as text, which is what a client is known by under the scheme `x509`.
+//! A certificate's subject as text, which is a client's identity in the `x509` scheme.
 //!
-//! Access lists hold this text, so it has to be Java's to the letter (`X500Principal.getName`): RFC 2253 with the few short names of that
-//! document, everything else by number, and the value in hexadecimal there.
+//! ACLs store this text, so it must match Java's exactly (`X500Principal.getName`): RFC 2253 with its few short names,
+//! and every other attribute as an OID with a hexadecimal value.
 
 use rustls::pki_types::CertificateDer;
 use std::fmt::Write;
 use x509_parser::der_parser::ber::Tag;
 use x509_parser::prelude::{AttributeTypeAndValue, FromDer, RelativeDistinguishedName, X509Certificate, X509Name};
 
-/// Attributes that have a name here; the others go by number.
+/// The attributes with short names. The others are printed as OIDs.
 const NAMES: &[(&str, &str)] = &[
     ("2.5.4.3", "CN"),
     ("2.5.4.6", "C"),
@@ -91,7 +91,7 @@ pub(crate) fn value(attribute: &AttributeTypeAndValue<'_>) -> Option<String> {
     }
 }
 
-/// Spaces at both ends, and what has a meaning of its own.
+/// Escapes leading and trailing spaces, and special characters.
 fn escaped(value: &str) -> String {
     let is_space = |c: char| matches!(c, ' ' | '\r');
     let lead = value.len() - value.trim_start_matches(is_space).len();

@@ -99,11 +99,11 @@ impl Trust {
     }
 }
 
-/// What a server asks of its clients. Names are looked at behind the handshake, where the client's address is known.
+/// Verifies client certificates. Names are checked after the handshake, when the client's address is known.
 #[derive(Debug)]
 pub struct OfClients {
     pub trust: Arc<Trust>,
-    /// Who shows none is refused.
+    /// A client without a certificate is rejected.
     pub needed: bool,
 }
 
@@ -143,7 +143,7 @@ impl ClientCertVerifier for OfClients {
     }
 }
 
-/// What a client asks of the server that it dials.
+/// Verifies a server's certificate.
 #[derive(Debug)]
 pub struct OfServer {
     pub trust: Arc<Trust>,
@@ -192,7 +192,7 @@ impl ServerCertVerifier for OfServer {
     }
 }
 
-/// What a probe asks: nothing.
+/// Accepts any certificate, for probes.
 #[derive(Debug)]
 pub struct OfAnybody(pub Arc<CryptoProvider>);
 

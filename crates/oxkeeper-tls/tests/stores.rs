@@ -1,4 +1,4 @@
-//! Stores that Java and openssl have made, and the subjects of certificates as Java prints them. `tests/stores/make` has made the files.
+//! Stores made by Java and openssl (`tests/stores/make`), and certificate subjects as Java prints them.
 
 use oxkeeper_tls::{Context, Options, Reload, StoreFile, StoreKind, Stream, store, subject};
 use std::net::{TcpListener, TcpStream};
@@ -26,7 +26,7 @@ fn a_key_and_its_certificates_are_found_in_every_form() {
     ] {
         let found = store::identity(&file(name)).unwrap();
         assert_eq!(found.chain, expected.chain, "{name}");
-        // That the key is the one of the certificate is looked at here.
+        // This also checks that the key matches the certificate.
         let mut options = Options::new("ssl.");
         (options.key_store, options.trust_store) = (Some(file(name)), Some(file("ca.pem")));
         Context::for_both(options, Reload::Never).unwrap();
@@ -35,7 +35,7 @@ fn a_key_and_its_certificates_are_found_in_every_form() {
     assert_eq!(store::identity(&as_jks).unwrap().chain, expected.chain, "Java takes one for the other");
 }
 
-/// In TLS 1.2 and 1.3, the two ways in which a key is shown.
+/// TLS 1.2 and 1.3 prove possession of the key in different ways.
 #[test]
 fn certificates_of_version_1_are_taken_from_a_known_issuer() {
     const PATIENCE: Duration = Duration::from_secs(60);
@@ -102,7 +102,7 @@ fn a_file_with_the_password_wins_and_its_last_end_of_line_does_not_count() {
     assert!(found.is_ok(), "{found:?}");
 }
 
-/// Cut anywhere, or with any byte changed, a store is refused or read, and nothing else.
+/// A truncated or altered store is either rejected or read, without a panic.
 #[test]
 fn damaged_stores_are_refused() {
     let scratch = tempfile::tempdir().unwrap();

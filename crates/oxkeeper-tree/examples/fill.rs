@@ -58,7 +58,7 @@ fn rss_mb() -> f64 {
     kib / 1024.0
 }
 
-/// Time on a processor so far: what a busy machine does not distort as much as the wall clock.
+/// CPU time, which a busy machine distorts less than wall-clock time.
 fn cpu_seconds() -> f64 {
     let text = std::fs::read_to_string("/proc/thread-self/schedstat").expect("Linux tells the CPU time of a thread");
     let nanos: f64 = text.split_whitespace().next().expect("a number comes first").parse().expect("a number");

@@ -1,6 +1,7 @@
-//! Each distinct ACL list is stored once, with a count of the nodes that carry it (reference `ReferenceCountedACLCache`).
+//! Each distinct ACL list is stored once, with a count of the nodes that carry it (ZooKeeper's
+//! `ReferenceCountedACLCache`).
 //!
-//! Must not know who may do what.
+//! This module does not check permissions.
 
 use crate::node::AclIndex;
 use foldhash::fast::FixedState;
@@ -23,7 +24,7 @@ pub(crate) struct AclCache {
     free: Vec<u32>,
     by_list: HashTable<u32>,
     state: FixedState,
-    /// Writers tend to use one list: it is tried before the table.
+    /// The most recent list, tried before the table because writers tend to reuse one.
     last: AclIndex,
 }
 
@@ -45,7 +46,7 @@ impl AclCache {
         }
     }
 
-    /// The index of `acl`, with one user more. A list that is new becomes an entry.
+    /// Returns the index of `acl` and increments its reference count. A new list gets an entry.
     pub(crate) fn intern(&mut self, acl: &[Acl]) -> AclIndex {
         if is_open_acl(acl) {
             return OPEN;
@@ -84,14 +85,14 @@ impl AclCache {
         AclIndex(index)
     }
 
-    /// One user more.
+    /// Increments the reference count.
     pub(crate) fn retain(&mut self, index: AclIndex) {
         if index != OPEN {
             self.entries[index.0 as usize].users += 1;
         }
     }
 
-    /// One user less; the last one takes the entry along.
+    /// Decrements the reference count, and frees the entry at zero.
     pub(crate) fn release(&mut self, index: AclIndex) {
         if index == OPEN {
             return;
@@ -118,7 +119,7 @@ impl AclCache {
         listed.filter_map(|(i, e)| e.list.as_ref().map(|list| (AclIndex(i as u32), list)))
     }
 
-    /// How many distinct lists there are, the open one apart.
+    /// The number of distinct lists, excluding the open one.
     pub(crate) fn len(&self) -> usize {
         self.by_list.len()
     }

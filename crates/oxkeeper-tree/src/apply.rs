@@ -1,6 +1,6 @@
-//! One committed transaction -> its effect on the tree, its result, its changes (reference `DataTree.processTxn`).
+//! Applies a committed transaction to the tree, and returns its result and changes (ZooKeeper's `DataTree.processTxn`).
 //!
-//! Must not know why a transaction was allowed. Nothing is decided here but what the record says.
+//! It only executes the record; all validation has happened before.
 
 use crate::change::{Applied, Change, ChangeKind};
 use crate::content::Modified;
@@ -11,12 +11,12 @@ use oxkeeper_proto::txn::{Txn, TxnEntry, TxnHeader};
 use oxkeeper_types::node::{CONTAINER_OWNER, TTL_MS_MAX};
 use oxkeeper_types::{Acl, AclList, ErrorCode, Millis, OpCode, Owner, SessionId, Stat, StatPersisted, Zxid, path};
 
-/// What goes along while one transaction is applied.
+/// The state for applying one transaction.
 pub(crate) struct Context<'a> {
     header: &'a TxnHeader,
     /// CRCs of path and data, one per create and setData in order; may be shorter than needed.
     hints: std::slice::Iter<'a, ContentCrc>,
-    /// `None` during recovery, when nobody watches.
+    /// `None` during recovery, when there are no watches.
     changes: Option<&'a mut Vec<Change>>,
 }
 
@@ -40,7 +40,7 @@ struct Create<'a> {
     parent_cversion: i32,
 }
 
-/// Parent path and name. The parent of a first-level node is "", as in the reference.
+/// Parent path and name. The parent of a first-level node is "", as in ZooKeeper.
 fn split(path: &str) -> Option<(&str, &str)> {
     path.rsplit_once('/').filter(|(_, name)| !name.is_empty())
 }
@@ -66,7 +66,7 @@ impl Tree {
         self.garbage.pop();
         let mut context = Context { header: &entry.header, hints: hints.iter(), changes };
         let mut applied = self.apply_txn(&entry.txn, &mut context);
-        // Only now: a zxid stands for the whole of a multi.
+        // Updated last, because one zxid covers a whole multi.
         self.last_processed = self.last_processed.max(entry.header.zxid);
         applied.digest = self.digest_after(entry);
         applied
@@ -133,8 +133,8 @@ impl Tree {
         }
     }
 
-    /// All parts under one zxid. Where one part is an error nothing happens at all: the parts before it succeeded in vain,
-    /// those behind it never ran (reference `RUNTIMEINCONSISTENCY`).
+    /// All parts share one zxid. If one is an error, nothing is applied: those before it report success, and those
+    /// after it `RUNTIMEINCONSISTENCY`.
     fn apply_multi(&mut self, txns: &[Txn], context: &mut Context<'_>, applied: &mut Applied) {
         let failed = txns.iter().any(|txn| matches!(txn, Txn::Error { .. }));
         let mut error_seen = false;
@@ -164,8 +164,9 @@ impl Tree {
         let existing = self.index.find(&self.nodes, parent, name, hash);
         self.count_created_child(parent, parent_path, new.parent_cversion, zxid);
         if let Some(existing) = existing {
-            // Only over the fuzzy span of a snapshot, whose ACL table may be older than the node (ZOOKEEPER-4846).
-            // The parent is put right for all kinds of create; the reference does so for the plain kind only.
+            // This happens only when replaying over a fuzzy snapshot, whose ACL table may be older than the node
+            // (ZOOKEEPER-4846). The parent is corrected for every kind of create; ZooKeeper does so only for the plain
+            // kind.
             self.replace_acl(existing, new.path, new.acl, None);
             return Err(ErrorCode::NodeExists);
         }
@@ -190,7 +191,8 @@ impl Tree {
         Ok(created)
     }
 
-    /// Moves a parent's create counter and pzxid on, never back: a snapshot may have them later than the transaction.
+    /// Advances a parent's create counter and pzxid. They never decrease, because a snapshot may be ahead of the
+    /// transaction.
     fn count_created_child(&mut self, parent: NodeId, parent_path: &str, cversion: i32, zxid: Zxid) {
         let now = self.extension(parent).map_or(0, |e| e.cversion);
         // Transactions from before 3.4 do not carry the counter. It wraps, so that the sequence can.
@@ -222,7 +224,7 @@ impl Tree {
         let (parent_path, name) = split(path).ok_or(ErrorCode::NoNode)?;
         let parent = self.lookup(parent_path).ok_or(ErrorCode::NoNode)?;
         let zxid = context.header.zxid;
-        // Also where the node itself is gone already: the snapshot may have the parent as it was before.
+        // Even if the node is already gone, because the snapshot may have an older state of the parent.
         if zxid > self.stat_persisted(parent).pzxid {
             self.change_extension(parent, parent_path, |e| e.pzxid = zxid);
         }
@@ -239,9 +241,8 @@ impl Tree {
         Ok(())
     }
 
-    /// Removes what is below a node that is to be deleted. A committed delete meets children only over the fuzzy span of a
-    /// snapshot, and then they come from transactions that are still to be replayed. The reference leaves them behind as
-    /// nodes without a parent.
+    /// Removes the descendants of a node that is being deleted. A committed delete finds children only over a fuzzy
+    /// snapshot, where they come from transactions that are still to be replayed. ZooKeeper leaves them as orphans.
     fn remove_below(&mut self, top: NodeId) {
         if self.num_children(top) == 0 {
             return;
@@ -274,10 +275,10 @@ impl Tree {
         Ok(id)
     }
 
-    /// Puts the ensemble's configuration into its node, outside of any transaction: its data version shows -1, its mzxid the version
-    /// of the configuration (reference `ZKDatabase.initConfigInZKDatabase`). A node that is missing, as in trees from before 3.5, is
-    /// made. In a tree without `/zookeeper` there is no place for it: no client can delete that, but a leader's transaction can, and a
-    /// snapshot may be without it.
+    /// Writes the ensemble's configuration into its node without a transaction. The data version becomes -1, and the
+    /// mzxid the configuration's version (ZooKeeper's `ZKDatabase.initConfigInZKDatabase`). A missing node, as in trees
+    /// from before 3.5, is created. Nothing is written if `/zookeeper` is missing: no client can delete it, but a
+    /// leader's transaction can, and a snapshot may lack it.
     pub fn write_config(&mut self, text: &str, version: Zxid, wall: Millis) {
         if self.lookup(path::SYSTEM).is_none() {
             return;
@@ -334,8 +335,8 @@ impl Tree {
         }
     }
 
-    /// Deletes the ephemerals of sessions that are not in the table; after recovery (reference `ZooKeeperServer.loadData`).
-    /// Gives the sessions whose nodes went.
+    /// After recovery, deletes the ephemeral nodes of unknown sessions (ZooKeeper's `ZooKeeperServer.loadData`).
+    /// Returns those sessions.
     pub fn remove_stale_ephemerals(&mut self) -> Vec<SessionId> {
         let stale = self.sessions_with_ephemerals().filter(|id| !self.sessions.contains(*id));
         let stale: Vec<SessionId> = stale.collect();
@@ -348,7 +349,7 @@ impl Tree {
     }
 }
 
-/// Codes that only other releases know say no more than that something failed.
+/// A code from another release shows only that the operation failed.
 fn error_of(code: i32) -> ErrorCode {
     ErrorCode::from_number(code).unwrap_or(ErrorCode::SystemError)
 }

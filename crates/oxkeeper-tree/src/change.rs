@@ -1,4 +1,4 @@
-//! What applying a transaction tells the rest of the server: the result for the reply, the changes for the watches.
+//! The outputs of applying a transaction: the result for the response, and the changes for the watches.
 
 use crate::digest::DigestCheck;
 use oxkeeper_types::{AclList, ErrorCode, OpCode, Stat, Zxid};
@@ -7,38 +7,38 @@ use oxkeeper_types::{AclList, ErrorCode, OpCode, Stat, Zxid};
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum ChangeKind {
     Created,
-    /// Wakes data and child watches on the node, each watcher once (reference `deleteNode`).
+    /// Triggers data and child watches on the node, once per watcher (ZooKeeper's `deleteNode`).
     Deleted,
     DataChanged,
-    /// A child came or went; the path is the parent's.
+    /// A child was created or deleted. The path is the parent's.
     ChildrenChanged,
 }
 
-/// One change that watches may be set on. The order in a list is the order of the reference's `triggerWatch` calls.
+/// One change that watches may be set on. The order in a list is the order of ZooKeeper's `triggerWatch` calls.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Change {
     pub kind: ChangeKind,
     pub path: String,
     pub zxid: Zxid,
-    /// Who may hear of it: the node's ACL (the last one, for a delete), or the parent's for [`ChangeKind::ChildrenChanged`].
-    /// `None` where the list is empty, which lets everyone read.
+    /// The ACL that decides who is notified: the node's (its last, for a delete), or the parent's for
+    /// [`ChangeKind::ChildrenChanged`]. `None` for an empty list, which lets everyone read.
     pub acl: Option<AclList>,
 }
 
-/// The result of a transaction (reference `ProcessTxnResult`).
+/// The result of a transaction (ZooKeeper's `ProcessTxnResult`).
 #[derive(Clone, PartialEq, Debug)]
 pub struct Applied {
     pub zxid: Zxid,
     pub op: OpCode,
-    /// The code of an error transaction; also `NoNode` or `NodeExists` where the tree was not as the leader saw it. That is
-    /// normal over the fuzzy span of a snapshot of the reference and a fault elsewhere: see [`Applied::is_refused`].
+    /// The code of an error transaction, or `NoNode` or `NodeExists` if the tree differs from the leader's. That is
+    /// normal over ZooKeeper's fuzzy snapshots, and a fault otherwise; see [`Applied::is_refused`].
     pub error: ErrorCode,
     pub path: Option<String>,
     /// The node's stat after create2, createTTL, createContainer, setData, reconfig and setACL.
     pub stat: Option<Stat>,
     /// One result per part of a multi.
     pub multi: Vec<Applied>,
-    /// The ephemerals that a closeSession deleted, in the order in which they went.
+    /// The ephemeral nodes that a closeSession deleted, in order.
     pub deleted_ephemerals: Vec<String>,
     pub digest: DigestCheck,
 }
@@ -57,7 +57,8 @@ impl Applied {
         }
     }
 
-    /// Whether the tree could not do what the leader had checked to be possible: our state differs from the leader's.
+    /// Whether an operation that the leader had validated failed here, which means that our state differs from the
+    /// leader's.
     pub fn is_refused(&self) -> bool {
         match self.op {
             OpCode::Error => false,

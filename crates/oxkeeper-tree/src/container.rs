@@ -1,6 +1,6 @@
-//! Container and TTL nodes, and which of them have had their time (reference `ContainerManager.getCandidates`).
+//! Container and TTL nodes, and which of them have expired (ZooKeeper's `ContainerManager.getCandidates`).
 //!
-//! Must not know how often anyone looks, nor a clock: now is handed in.
+//! The caller schedules the checks and passes in the time.
 
 use crate::read::Node;
 use crate::tree::Tree;

@@ -1,8 +1,7 @@
 //! The bytes of one znode: its name and its data, in one allocation behind one thin pointer.
 //!
-//! Owns that allocation and nothing else. Must not know what a name or data mean. This is the only module of the crate
-//! with raw memory: a safe pair (`Box<str>`, `Option<Box<[u8]>>`) costs 32 bytes and two allocations per znode,
-//! which is a sixth of the memory of a tree with small data.
+//! This is the crate's only module with raw memory. A safe pair (`Box<str>`, `Option<Box<[u8]>>`) costs 32 bytes and
+//! two allocations per znode, a sixth of the memory of a tree with small data.
 
 use oxkeeper_types::Zxid;
 use std::alloc::{Layout, alloc, dealloc, handle_alloc_error};
@@ -34,7 +33,7 @@ unsafe impl Send for Content {}
 // SAFETY: as above; `&self` only reads.
 unsafe impl Sync for Content {}
 
-/// Allocators hand out steps of at least 8 bytes, so within one step data is overwritten where it lies.
+/// Allocators round up to at least 8 bytes, so data that stays within one step is overwritten in place.
 fn capacity(used: usize) -> usize {
     used.max(1).next_multiple_of(8)
 }

@@ -1,5 +1,5 @@
-//! The digest of the tree as the reference computes it (`DigestCalculator` version 2, `AdHash`): the sum, modulo 2^64,
-//! of a CRC-32 per node over path, data and stat.
+//! The digest of the tree as ZooKeeper computes it (`DigestCalculator` version 2, `AdHash`): the sum, modulo 2^64, of a
+//! CRC-32 per node over path, data and stat.
 //!
 //! The CRC of path and data is kept per node; a change of the stat alone then hashes 60 bytes, however large the data.
 
@@ -54,10 +54,11 @@ pub fn node_digest(path: &str, data: Option<&[u8]>, stat: &StatPersisted) -> u64
     if is_digested(path) { node_digest_of(content_crc(path, data), stat) } else { 0 }
 }
 
-/// What came of comparing the digest in a transaction with the tree's.
+/// The result of comparing a transaction's digest with the tree's.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum DigestCheck {
-    /// No digest in the transaction, another version of it, digests off, or the fuzzy span of a snapshot not yet left.
+    /// The transaction has no digest or another version of it, digests are off, or replay is still within a fuzzy
+    /// snapshot.
     #[default]
     Unchecked,
     Match,
@@ -67,7 +68,7 @@ pub enum DigestCheck {
     },
 }
 
-/// The running digest, its log, and what it is waiting for.
+/// The running digest, its log, and any pending snapshot check.
 pub(crate) struct DigestState {
     pub(crate) enabled: bool,
     pub(crate) value: u64,
@@ -100,12 +101,12 @@ impl DigestState {
         self.awaited.is_some()
     }
 
-    /// Suspends checks until the transaction `zxid` was applied; a zxid before the snapshot's own is of no use.
+    /// Suspends checks until the transaction `zxid` is applied. A zxid before the snapshot's own is ignored.
     pub(crate) fn await_snapshot(&mut self, zxid: Zxid, version: i32, digest: u64, snapshot: Zxid) {
         self.awaited = (self.enabled && zxid > Zxid::ZERO && zxid >= snapshot).then_some((zxid, version, digest));
     }
 
-    /// Follows one applied transaction (reference `DataTree.processTxn` end, `compareDigest`).
+    /// Follows one applied transaction (ZooKeeper's `DataTree.processTxn` end, `compareDigest`).
     pub(crate) fn after_txn(&mut self, zxid: Zxid, expected: Option<(i32, u64)>) -> DigestCheck {
         if !self.enabled || self.value != self.changed.1 {
             self.changed = (zxid, self.value);
@@ -121,7 +122,7 @@ impl DigestState {
                 }
                 self.awaited = None;
             }
-            // The awaited transaction does not exist. The reference never checks again; we go on checking.
+            // The awaited transaction does not exist. Checks resume here, whereas ZooKeeper never checks again.
             Some((awaited, ..)) if zxid > awaited => self.awaited = None,
             Some(_) => {}
         }

@@ -1,7 +1,7 @@
 //! Which nodes have an owner: the ephemerals of each session, the containers, the TTL nodes.
 //!
-//! Lists run through the nodes' extensions in order of creation (of loading, after a restart), so that joining and leaving
-//! are O(1) and no path is stored twice. Must not know when an owner's time is over.
+//! The lists run through the nodes' extensions in order of creation (of loading, after a restart), so that insertion
+//! and removal are O(1) and no path is stored twice. Expiry is decided elsewhere.
 
 use crate::node::NodeId;
 use crate::tree::Tree;

@@ -1,9 +1,9 @@
-//! A point in time of the tree as snapshot bytes, while the tree goes on changing.
+//! Serializes a point-in-time image of the tree while the tree keeps changing.
 //!
-//! Owns frozen images: [`Tree::freeze`] takes note of sessions, ACL lists and the extent of the slab; from then on the first
-//! change of each node leaves its old state (the pre-image) behind. Nodes never move and are never renamed, so the slab
-//! itself is the list of what to write: each slot is read from its pre-image, or live where it has none.
-//! The layout is the reference's (`SerializeUtils.serializeSnapshot`): sessions, ACL lists, nodes, "/". Must not know files.
+//! [`Tree::freeze`] records the sessions, the ACL lists and the size of the slab. From then on, the first change of
+//! each node saves its old state (the pre-image). Nodes never move and are never renamed, so the slab lists what to
+//! write: each slot's pre-image, or its live node if it has none. The layout is ZooKeeper's
+//! (`SerializeUtils.serializeSnapshot`): sessions, ACL lists, nodes, "/". This module does no I/O.
 
 use crate::acl_cache::OPEN;
 use crate::content::Content;
@@ -12,7 +12,7 @@ use crate::tree::Tree;
 use oxkeeper_proto::jute::Writer;
 use oxkeeper_types::{AclList, Millis, SessionId, StatPersisted, Zxid};
 
-/// A frozen image of one tree. Never used twice in the life of the tree.
+/// Identifies a frozen image. Never reused within a tree.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct ImageId(u64);
 
@@ -28,7 +28,7 @@ const TABLE: usize = 256;
 
 /// What a slot held when the image was frozen.
 pub(crate) enum Saved {
-    /// Nothing: the node there now is younger than the image.
+    /// The slot was empty; its current node is newer than the image.
     Absent,
     Node(Box<PreImage>),
 }
@@ -60,7 +60,7 @@ impl Image {
         self.saved[slot as usize / TABLE].as_ref()?[slot as usize % TABLE].as_ref()
     }
 
-    /// Keeps `state` for a slot that has nothing kept yet.
+    /// Saves `state` unless the slot already has a pre-image.
     fn save(&mut self, slot: u32, state: impl FnOnce() -> Saved) {
         if slot >= self.slots {
             return;
@@ -104,7 +104,7 @@ struct Frozen<'a> {
 }
 
 impl Tree {
-    /// Freezes the state of now as an image, to be read by [`Tree::image_next`] and dropped by [`Tree::thaw`].
+    /// Freezes the current state as an image, to be read by [`Tree::image_next`] and dropped by [`Tree::thaw`].
     pub fn freeze(&mut self) -> ImageId {
         self.images_made += 1;
         let id = ImageId(self.images_made);
@@ -129,12 +129,12 @@ impl Tree {
         self.garbage.extend(self.images.remove(at).saved.into_iter().flatten());
     }
 
-    /// Whether the image is frozen here: it is not any more where the tree was replaced by another.
+    /// Whether the image belongs to this tree. It does not after the tree was replaced.
     pub fn has_image(&self, id: ImageId) -> bool {
         self.images.iter().any(|image| image.id == id)
     }
 
-    /// This tree takes the place of `predecessor`: images of the two are never mixed up.
+    /// Records that this tree replaces `predecessor`, so that their images are never confused.
     pub fn succeed(&mut self, predecessor: &Tree) {
         assert!(self.images.is_empty(), "images of a tree that nobody serves");
         self.images_made = predecessor.images_made;
@@ -177,7 +177,7 @@ impl Tree {
         ImageCursor { image: id, at: Position::Sessions(0), written, parent, parent_path }
     }
 
-    /// Keeps the state of a node that is about to change, or to go, for the images that have not kept it yet.
+    /// Saves the pre-image of a node that is about to change or be deleted, for each image that lacks it.
     #[inline]
     pub(crate) fn save_for_images(&mut self, id: NodeId) {
         if !self.images.is_empty() {
@@ -196,7 +196,7 @@ impl Tree {
         }
     }
 
-    /// Takes note that a slot was empty when the images were frozen.
+    /// Records that a slot was empty when the images were frozen.
     #[inline]
     pub(crate) fn note_born_for_images(&mut self, id: NodeId) {
         for image in &mut self.images {

@@ -1,7 +1,7 @@
 //! Finds a child by its parent and name: one hash probe, no allocation.
 //!
-//! Owns the hash tables: open addressing over pairs of hash and node id, so that a probe is one cache line and growing never
-//! touches a node; split into many, so that no single growth takes long. Must not know paths.
+//! The hash tables use open addressing over pairs of hash and node id, so that a probe touches one cache line and
+//! growing never touches a node. They are sharded, so that no single resize takes long.
 
 use crate::node::{NodeId, Record};
 use crate::slab::Slab;
@@ -25,8 +25,7 @@ struct Entry {
 
 const EMPTY: Entry = Entry { hash: 0, id: NodeId::NONE };
 
-/// A table with a power of two of slots, at most three quarters of them used. An entry stands in the slot of its hash or
-/// after it, with no empty slot between (linear probing).
+/// A linear probing table with a power-of-two size, at most three quarters full.
 #[derive(Default)]
 struct Shard {
     slots: Box<[Entry]>,
@@ -59,7 +58,7 @@ impl Shard {
         self.slots[at] = entry;
     }
 
-    /// Gives whether the entry was there. Entries behind it move up, so that no slot between them and their hash is empty.
+    /// Returns whether the entry existed. Later entries shift back, so that no probe sequence has a gap.
     fn remove(&mut self, hash: u32, id: NodeId) -> bool {
         if self.used == 0 {
             return false;

@@ -1,19 +1,19 @@
 //! The replicated state: znodes and sessions, deterministic, in memory.
 //!
-//! Owns what a committed transaction does to the state ([`Tree::apply`]), what reads see ([`Node`]), and the image of the
-//! state in snapshots ([`Tree::freeze`], [`ImageLoader`]). Must not know watches, connections, permissions, clocks, files.
+//! It defines the effect of a committed transaction ([`Tree::apply`]), what reads see ([`Node`]), and the snapshot
+//! image ([`Tree::freeze`], [`ImageLoader`]). It has no watches, connections, permissions, clocks or files.
 //!
-//! Places where the reference's behaviour asked for more than a plain map:
+//! Where compatibility with ZooKeeper needs more than a plain map:
 //!
-//! - [`Tree::apply_hinted`] takes the CRCs of path and data that whoever prepared the transaction has already computed
-//!   ([`content_crc`], [`node_digest_of`]), so that data is hashed once. [`Node::content_crc`] lets a parent's new digest
-//!   be computed without its data.
-//! - [`Tree::apply`] does not stop on `NoNode` and `NodeExists`: over the fuzzy span of a snapshot of the reference they
-//!   are normal, for a learner too. It reports them; [`Applied::is_refused`] tells them from error transactions.
-//! - [`Tree::write_config`] takes the zxid and time that the node shows, as the reference's `initConfigInZKDatabase` does.
-//! - [`Tree::acl_of`] gives the open ACL as an ordinary list; `None` stands for an empty list only.
-//! - After loading, [`Tree::remove_stale_ephemerals`] drops what sessions left behind that are not in the table; it runs
-//!   after replay, not inside the loader, because the log may still open or close them.
+//! - [`Tree::apply_hinted`] takes the CRCs of path and data that prep has already computed ([`content_crc`],
+//!   [`node_digest_of`]), so that data is hashed once. [`Node::content_crc`] allows computing a parent's new digest
+//!   without its data.
+//! - [`Tree::apply`] does not stop on `NoNode` and `NodeExists`, which are normal over ZooKeeper's fuzzy snapshots, for
+//!   a learner too. It reports them, and [`Applied::is_refused`] distinguishes them from error transactions.
+//! - [`Tree::write_config`] takes the zxid and time that the node shows, as ZooKeeper's `initConfigInZKDatabase` does.
+//! - [`Tree::acl_of`] returns the open ACL as an ordinary list; `None` means only an empty list.
+//! - [`Tree::remove_stale_ephemerals`] deletes the nodes of unknown sessions. It runs after replay, not inside the
+//!   loader, because the log may still open or close those sessions.
 
 mod acl_cache;
 mod apply;

@@ -1,6 +1,7 @@
-//! The body of a snapshot -> a tree: sessions, ACL lists, nodes, "/" (reference `SerializeUtils.deserializeSnapshot`).
+//! Loads a tree from a snapshot's body: sessions, ACL lists, nodes, "/" (ZooKeeper's
+//! `SerializeUtils.deserializeSnapshot`).
 //!
-//! Bytes come in pieces of any size. Must not know files, their headers, seals and trailers.
+//! Input may arrive in chunks of any size. File headers, seals and trailers are the caller's concern.
 
 use crate::acl_cache::OPEN;
 use crate::node::{AclIndex, NodeId};
@@ -46,8 +47,8 @@ pub enum LoadErrorKind {
 #[derive(Debug)]
 pub struct Loaded {
     pub tree: Tree,
-    /// Nodes whose ACL id is not in the table: a fuzzy snapshot of the reference may list ACLs before a node that uses a new
-    /// one. Replay puts them right; until then nobody but a super user passes.
+    /// Nodes whose ACL id is not in the table, because ZooKeeper's fuzzy snapshot may list the ACLs before a node gets
+    /// a new one. Replay corrects them; until then only a super user has access.
     pub acls_missing: usize,
     /// The node with the longest data, and its bytes.
     pub longest: (String, usize),
@@ -66,21 +67,21 @@ enum Phase {
 pub struct ImageLoader {
     tree: Tree,
     phase: Phase,
-    /// The beginning of a record whose end has not come yet.
+    /// The start of an incomplete record.
     carry: Vec<u8>,
     /// Offset of the next record.
     at: u64,
-    /// ACL ids of the file to ours. Each has one user more until the end.
+    /// Maps the file's ACL ids to ours. Each holds an extra reference until loading ends.
     acls: HashMap<i64, AclIndex, foldhash::fast::FixedState>,
     acls_missing: usize,
     longest: (String, usize),
-    /// Nodes come by parent mostly: the last parent's path and id.
+    /// The last parent's path and id, since siblings are usually adjacent.
     parent_path: String,
     parent: NodeId,
     last_path: String,
 }
 
-/// What reading one record came to: nothing wrong, or why it cannot be.
+/// The result of reading one record.
 type Step = Result<(), LoadErrorKind>;
 
 /// Guards nodes whose list is unknown. An empty list would allow everything.
@@ -110,7 +111,7 @@ impl ImageLoader {
         }
     }
 
-    /// Loads a body that is in memory as a whole; also says how many bytes it took.
+    /// Loads a body from memory, and returns how many bytes it occupied.
     pub fn load(options: TreeOptions, bytes: &[u8]) -> Result<(Loaded, usize), LoadError> {
         let mut loader = ImageLoader::new(options);
         let taken = loader.feed(bytes)?;
@@ -127,8 +128,8 @@ impl ImageLoader {
         self.carry.len()
     }
 
-    /// Takes the next bytes of the body and says how many of them belong to it: all, or fewer where the end mark is among
-    /// them. After an error the loader is of no more use.
+    /// Consumes the next chunk, and returns how many bytes belong to the body: all, or fewer if the chunk contains the
+    /// end mark. The loader is unusable after an error.
     pub fn feed(&mut self, bytes: &[u8]) -> Result<usize, LoadError> {
         if self.is_done() {
             return Ok(0);
@@ -153,7 +154,7 @@ impl ImageLoader {
         Ok(bytes.len())
     }
 
-    /// Reads as many whole records as there are; gives the bytes they took.
+    /// Reads all complete records, and returns their size.
     fn read_records(&mut self, bytes: &[u8]) -> Result<usize, LoadError> {
         let mut taken = 0;
         while !self.is_done() {
@@ -275,7 +276,7 @@ impl ImageLoader {
         }
     }
 
-    /// The tree, once the end mark was read. Lists that no node carries are dropped, quotas are counted anew.
+    /// Returns the tree after the end mark was read. Drops unused ACL lists and recounts quotas.
     pub fn finish(mut self) -> Result<Loaded, LoadError> {
         if !self.is_done() {
             let left = self.carry.len();

@@ -1,13 +1,13 @@
-//! How one znode lies in memory: 64 bytes, plus name and data, plus an extension for what few znodes have.
+//! The memory layout of a znode: 64 bytes, its name and data, and an extension for rarely used fields.
 //!
-//! Owns the layout. Must not know how nodes are found or changed.
+//! Lookups and changes are in other modules.
 
 use crate::content::{Content, Modified};
 use crate::slab::Slab;
 use oxkeeper_types::{StatPersisted, Zxid};
 use std::num::NonZeroU32;
 
-/// The id of a node in the slab: its identity as long as it lives, then free for another.
+/// A node's slot in the slab. It is stable while the node exists, and reused afterwards.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct NodeId(pub(crate) u32);
 
@@ -44,7 +44,7 @@ pub(crate) const NO_EXTENSION: u32 = u32::MAX;
 
 const _: () = assert!(Slab::<Record>::SLOT_BYTES == 64, "every byte here is a megabyte per million znodes");
 
-/// What a node has that ever had children, an owner or a changed ACL.
+/// The fields of a node that has ever had children, an owner or a changed ACL.
 #[derive(Clone)]
 pub(crate) struct Extension {
     pub(crate) pzxid: Zxid,
@@ -86,7 +86,7 @@ impl Record {
 }
 
 impl Extension {
-    /// The extension of a node that has none: what its absence means.
+    /// The default values, for a node without an extension.
     pub(crate) fn absent(czxid: Zxid) -> Extension {
         Extension {
             pzxid: czxid,

@@ -1,7 +1,8 @@
-//! Quota bookkeeping: which subtrees have limits, and their usage (reference `Quotas`, `StatsTrack`, `DataTree.updateQuota*`).
+//! Quota bookkeeping: which subtrees have limits, and their usage (ZooKeeper's `Quotas`, `StatsTrack`,
+//! `DataTree.updateQuota*`).
 //!
-//! The statistics nodes are edited in place, outside any transaction: their stat does not move, the digest leaves them out.
-//! Must not know enforcement: prep compares limits and usage.
+//! The statistics nodes are edited in place, outside any transaction: their stat does not change, and the digest
+//! excludes them. Prep enforces the limits.
 
 use crate::node::NodeId;
 use crate::tree::Tree;
@@ -23,14 +24,14 @@ pub struct StatsTrack {
 }
 
 impl StatsTrack {
-    /// Reads `key=number` pairs between `,` and `;`, as the reference does: `None` where it fails on one of them.
+    /// Parses `key=number` pairs separated by `,` or `;`, as ZooKeeper does. `None` if one is malformed.
     pub fn parse_strictly(text: &[u8]) -> Option<StatsTrack> {
         if text.len() > TEXT_BYTES_MAX {
             return None;
         }
         let text = String::from_utf8_lossy(text);
         let mut values = BTreeMap::new();
-        // Java's split drops empty pieces at the end, and takes separators that stand together for one.
+        // Java's split drops trailing empty pieces, and treats consecutive separators as one.
         let pairs = text.trim_end_matches([',', ';']);
         let pieces = pairs.split([',', ';']).enumerate().filter(|(at, pair)| *at == 0 || !pair.is_empty());
         for (_, pair) in pieces.take_while(|_| !pairs.is_empty()) {
@@ -41,8 +42,8 @@ impl StatsTrack {
         Some(StatsTrack { values })
     }
 
-    /// The same for usage, which this server writes itself: what is no pair or no number is passed over, where the
-    /// reference would throw in the middle of a transaction and serve nobody any more.
+    /// The same for usage, which this server writes itself. Malformed pairs are skipped, whereas ZooKeeper would throw
+    /// in the middle of a transaction and stop serving.
     pub fn parse(text: &[u8]) -> StatsTrack {
         let text = String::from_utf8_lossy(&text[..text.len().min(TEXT_BYTES_MAX)]);
         let mut values = BTreeMap::new();
@@ -147,7 +148,7 @@ fn is_system(path: &str) -> bool {
     path.strip_prefix(path::SYSTEM).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
 }
 
-/// The path that a node under `/zookeeper/quota` speaks of: `None` elsewhere and for the quota node itself.
+/// The path that a node under `/zookeeper/quota` refers to. `None` elsewhere, and for the quota node itself.
 fn target_of(quota_path: &str) -> Option<&str> {
     quota_path.strip_prefix(path::QUOTA).filter(|target| target.starts_with('/'))
 }
@@ -161,7 +162,7 @@ fn stats_path(prefix: &str) -> String {
 }
 
 impl Tree {
-    /// The quota that decides over `path`: the deepest one alone. Without its limits node it decides nothing (reference
+    /// The deepest quota that covers `path`. Without a limits node it has no effect (ZooKeeper's
     /// `ZooKeeperServer.checkQuota`).
     pub fn quota_for(&self, path: &str) -> Option<QuotaUsage> {
         let prefix = self.quotas.deepest(path)?;
@@ -176,8 +177,8 @@ impl Tree {
         self.quotas.prefixes.iter().map(String::as_str)
     }
 
-    /// What all quotas below each first-level node come to (reference `QuotaMetricsUtils`): every limits or statistics
-    /// node without children counts.
+    /// The totals of the quotas below each first-level node (ZooKeeper's `QuotaMetricsUtils`). Every limits or
+    /// statistics node without children counts.
     pub fn quota_totals(&self) -> BTreeMap<String, QuotaTotals> {
         let mut totals: BTreeMap<String, QuotaTotals> = BTreeMap::new();
         let Some(top) = self.lookup(path::QUOTA) else { return totals };
@@ -206,7 +207,7 @@ impl Tree {
         totals
     }
 
-    /// Takes note of a node that was created (reference end of `createNode`).
+    /// Accounts for a created node (the end of ZooKeeper's `createNode`).
     pub(crate) fn quota_after_create(&mut self, path: &str, data_len: usize) {
         let (parent, name) = path.rsplit_once('/').unwrap_or(("", path));
         if let Some(target) = target_of(parent) {
@@ -219,7 +220,7 @@ impl Tree {
         self.add_usage(path, data_len as i64, 1);
     }
 
-    /// Takes note of a node that was deleted.
+    /// Accounts for a deleted node.
     pub(crate) fn quota_after_delete(&mut self, path: &str, data_len: usize) {
         let (parent, name) = path.rsplit_once('/').unwrap_or(("", path));
         if name == path::QUOTA_LIMITS_NODE
@@ -234,7 +235,7 @@ impl Tree {
     pub(crate) fn add_usage(&mut self, path: &str, bytes: i64, count: i64) {
         let Some(prefix) = self.quotas.deepest(path) else { return };
         let stats_path = stats_path(prefix);
-        // A quota whose statistics node is gone: the reference logs and goes on.
+        // The quota's statistics node is missing. ZooKeeper logs that and continues.
         let Some(id) = self.lookup(&stats_path) else { return };
         let mut usage = StatsTrack::parse(self.record(id).content.data().unwrap_or_default());
         usage.set_count(usage.count().wrapping_add(count));
@@ -242,7 +243,7 @@ impl Tree {
         self.write_usage(id, &stats_path, &usage);
     }
 
-    /// Counts nodes and bytes of a subtree anew and writes them to its statistics node.
+    /// Recounts the nodes and bytes of a subtree, and writes them to its statistics node.
     fn count_usage(&mut self, target: &str) {
         let stats_path = stats_path(target);
         let Some(stats) = self.lookup(&stats_path) else { return };
@@ -258,7 +259,7 @@ impl Tree {
         self.change(id, stats_path, |tree| tree.replace_data(id, stats_path, Some(text.as_bytes()), None, None));
     }
 
-    /// Finds the quotas in the tree and counts their usage anew; after loading (reference `setupQuota`).
+    /// After loading, finds the quotas and recounts their usage (ZooKeeper's `setupQuota`).
     pub fn recompute_quota_usage(&mut self) {
         self.quotas.prefixes.clear();
         let Some(top) = self.lookup(path::QUOTA) else { return };

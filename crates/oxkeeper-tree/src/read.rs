@@ -1,4 +1,4 @@
-//! What can be asked of the tree. Nothing here changes it, and nothing allocates but where a path is put together.
+//! Read access to the tree. Only building a path allocates.
 
 use crate::digest::ContentCrc;
 use crate::node::{Extension, NodeId, Record};
@@ -53,7 +53,7 @@ impl<'a> Node<'a> {
     pub fn owner(&self) -> Owner {
         self.tree.owner(self.id)
     }
-    /// The stat that clients see (reference `DataNode.copyStat`).
+    /// The stat that clients see (ZooKeeper's `DataNode.copyStat`).
     pub fn stat(&self) -> Stat {
         self.tree.stat(self.id)
     }
@@ -65,8 +65,8 @@ impl<'a> Node<'a> {
     pub fn acl(&self) -> &'a AclList {
         self.tree.acls.list(self.tree.record(self.id).acl)
     }
-    /// The CRC of path and data, from which [`crate::node_digest_of`] gives the digest under any stat. Of no meaning where
-    /// digests are off or do not cover the node.
+    /// The CRC of path and data, from which [`crate::node_digest_of`] computes the digest for any stat. Meaningless if
+    /// digests are off or exclude the node.
     pub fn content_crc(&self) -> ContentCrc {
         ContentCrc(self.tree.record(self.id).content_crc)
     }
@@ -119,7 +119,7 @@ impl Tree {
     pub fn last_processed(&self) -> Zxid {
         self.last_processed
     }
-    /// The node at `path`; "" and "/" are the root. Paths that are not valid lead nowhere.
+    /// The node at `path`; "" and "/" are the root. `None` for an invalid path.
     pub fn node(&self, path: &str) -> Option<Node<'_>> {
         self.lookup(path).map(|id| Node::new(self, id))
     }
@@ -134,7 +134,7 @@ impl Tree {
     pub fn approximate_data_size(&self) -> i64 {
         self.data_size
     }
-    /// How many nodes lie below `path` (reference `getAllChildrenNumber`); 0 for a node that does not exist.
+    /// How many nodes lie below `path` (ZooKeeper's `getAllChildrenNumber`); 0 for a node that does not exist.
     pub fn descendants(&self, path: &str) -> usize {
         self.node(path).map_or(0, |node| node.subtree_nodes() - 1)
     }
@@ -164,7 +164,7 @@ impl Tree {
     pub fn acl_of<'a>(&self, node: &Node<'a>) -> Option<&'a AclList> {
         Some(node.acl()).filter(|acl| !acl.is_empty())
     }
-    /// How many distinct ACL lists there are, the open one apart.
+    /// The number of distinct ACL lists, excluding the open one.
     pub fn acl_count(&self) -> usize {
         self.acls.len()
     }
@@ -175,7 +175,7 @@ impl Tree {
         self.visit_below(NodeId::ROOT, |id| visit(Node::new(self, id)));
     }
 
-    /// Visits all nodes below `top`, parents first, without recursion: the depth of a tree is up to its clients.
+    /// Visits all nodes below `top`, parents first. It does not recurse, because clients control the tree's depth.
     pub(crate) fn visit_below(&self, top: NodeId, mut visit: impl FnMut(NodeId)) {
         let first_child = |id| self.extension(id).map_or(NodeId::NONE, |e| e.first_child);
         let mut at = first_child(top);
@@ -189,7 +189,7 @@ impl Tree {
                 at = child;
                 continue;
             }
-            // Up until a sibling is left. The ring ends where its first node comes again.
+            // Ascend until a node has a next sibling. The ring ends at its first node.
             loop {
                 let node = self.record(at);
                 if node.next != first_child(node.parent) {

@@ -1,4 +1,4 @@
-//! The replicated table of sessions: id and timeout. Opening and closing are transactions; who is alive is judged elsewhere.
+//! The replicated session table: id and timeout. Transactions open and close sessions; liveness is tracked elsewhere.
 
 use oxkeeper_types::{Millis, SessionId};
 use std::collections::BTreeMap;

@@ -1,6 +1,6 @@
-//! Values under small integer ids, in chunks: growing copies nothing, freed ids are used again.
+//! A chunked slab of values with small integer ids. Growing copies nothing, and freed ids are reused.
 //!
-//! Must not know what it stores.
+//! It is generic over the stored type.
 
 /// Slots per chunk. Larger chunks leave more of the allocator's pages unused.
 const CHUNK: usize = 1 << CHUNK_BITS;
@@ -21,7 +21,7 @@ pub(crate) struct Slab<T> {
 }
 
 impl<T> Slab<T> {
-    /// What one value costs, the mark of a free slot included.
+    /// The size of one slot, including its tag.
     pub(crate) const SLOT_BYTES: usize = size_of::<Slot<T>>();
 
     pub(crate) fn new() -> Slab<T> {
@@ -33,7 +33,7 @@ impl<T> Slab<T> {
         self.used
     }
 
-    /// One more than the greatest id that was ever given out.
+    /// One more than the highest id ever assigned.
     pub(crate) fn slots(&self) -> u32 {
         match self.chunks.last() {
             None => 0,

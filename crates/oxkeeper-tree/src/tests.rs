@@ -1,4 +1,4 @@
-//! Behaviour of the tree as a whole: single behaviours, and random histories beside a dumb twin.
+//! Tests of the whole tree: single behaviours, and random histories compared with a simple model.
 
 mod behaviour;
 mod images;

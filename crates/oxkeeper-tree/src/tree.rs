@@ -1,7 +1,7 @@
-//! The tree itself: its parts, a fresh one, and the steps that every change is made of (insert, unlink, change a stat).
+//! The tree's structure, its initial state, and the primitive changes: insert, unlink, update a stat.
 //!
-//! Each step keeps index, child ring, owner list, ACL counts, size, digest and the pre-images of frozen images right.
-//! Must not know transactions (that is `apply`).
+//! Each primitive maintains the index, child ring, owner list, ACL counts, size, digest and the pre-images of frozen
+//! images. Transactions are in `apply`.
 
 use crate::acl_cache::{AclCache, OPEN};
 use crate::content::{Content, Modified};
@@ -18,7 +18,7 @@ use oxkeeper_types::node::OwnerRules;
 use oxkeeper_types::{Acl, Id, Owner, Perms, SessionId, StatPersisted, Zxid, path};
 use std::num::NonZeroU32;
 
-/// What a tree must be told about the server it serves.
+/// The server settings that affect a tree.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct TreeOptions {
     /// `digest.enabled`
@@ -82,13 +82,13 @@ pub(crate) fn java_length(path: &str) -> i64 {
     if path.is_ascii() { path.len() as i64 } else { path.encode_utf16().count() as i64 }
 }
 
-/// `world:anyone` with READ: what the config node carries (reference `READ_ACL_UNSAFE`).
+/// `world:anyone` with READ: what the config node carries (ZooKeeper's `READ_ACL_UNSAFE`).
 fn read_only_acl() -> [Acl; 1] {
     [Acl::new(Perms::READ, Id::anyone())]
 }
 
 impl Tree {
-    /// A tree as a fresh reference `DataTree` has it: `/`, `/zookeeper`, `/zookeeper/quota`, `/zookeeper/config`.
+    /// The nodes of a new ZooKeeper `DataTree`: `/`, `/zookeeper`, `/zookeeper/quota`, `/zookeeper/config`.
     pub fn new(options: TreeOptions) -> Tree {
         let mut tree = Tree::empty(options);
         let stat = StatPersisted::default();
@@ -100,7 +100,7 @@ impl Tree {
         tree
     }
 
-    /// Not even a root: the loader's start.
+    /// A tree without a root, for the loader.
     pub(crate) fn empty(options: TreeOptions) -> Tree {
         Tree {
             nodes: Slab::new(),
@@ -132,7 +132,7 @@ impl Tree {
         self.data_size += 1 + self.record(root).content.data_len() as i64;
     }
 
-    /// Inserts one of the nodes that the server makes for itself; its parent's stat does not move.
+    /// Inserts a system node without changing its parent's stat.
     fn insert_own(&mut self, path: &str, acl: AclIndex, stat: StatPersisted) {
         let (parent_path, name) = path.rsplit_once('/').expect("own paths have a slash");
         let parent = self.lookup(parent_path).expect("own nodes are made parents first");
@@ -140,7 +140,7 @@ impl Tree {
         self.insert(NewNode { parent, path, name, hash, data: Some(b""), acl, stat, crc: None });
     }
 
-    /// Its ACL version is -1, since the reference sets its ACL without a check (`addConfigNode`).
+    /// Its ACL version is -1, since ZooKeeper sets its ACL without a check (`addConfigNode`).
     pub(crate) fn insert_config_node(&mut self) {
         let acl = self.acls.intern(&read_only_acl());
         self.insert_own(path::CONFIG, acl, StatPersisted { aversion: -1, ..StatPersisted::default() });
@@ -156,7 +156,7 @@ impl Tree {
         self.nodes.get_mut(id.0)
     }
 
-    /// The node at `path`; "" is the root, as for the reference.
+    /// The node at `path`; "" is the root, as for ZooKeeper.
     pub(crate) fn lookup(&self, path: &str) -> Option<NodeId> {
         if path.is_empty() || path == "/" {
             return Some(NodeId::ROOT);
@@ -214,7 +214,7 @@ impl Tree {
 
     // Changes.
 
-    /// The extension of a node, made where there is none.
+    /// The node's extension, created if it is missing.
     pub(crate) fn extension_mut(&mut self, id: NodeId) -> &mut Extension {
         self.save_for_views(id);
         let node = self.nodes.get_mut(id.0);
@@ -236,7 +236,7 @@ impl Tree {
         digest::node_digest_of(ContentCrc(self.record(id).content_crc), &self.stat_persisted(id))
     }
 
-    /// Changes a node: what images need of its old state is kept, its digest follows.
+    /// Changes a node, saving its pre-image and updating the digest.
     pub(crate) fn change(&mut self, id: NodeId, path: &str, change: impl FnOnce(&mut Tree)) {
         self.save_for_images(id);
         self.save_for_views(id);
@@ -327,7 +327,7 @@ impl Tree {
         id
     }
 
-    /// Takes a childless node out; its ACL loses a user.
+    /// Removes a childless node and releases its ACL.
     pub(crate) fn unlink(&mut self, id: NodeId, path: &str) -> Record {
         assert_ne!(id, NodeId::ROOT, "the root cannot be removed");
         assert_eq!(self.num_children(id), 0, "{path} is removed while it has children");

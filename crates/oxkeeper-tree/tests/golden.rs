@@ -1,6 +1,6 @@
-//! Files that a reference server 3.9.5 wrote: a log, and the snapshot of the state after it. The history has all kinds of
-//! nodes, multis, quotas, ACLs, a closed and an open session. All but refused ones carry the digest that the Java leader
-//! expected of the tree after it.
+//! A log and the resulting snapshot, written by ZooKeeper 3.9.5. The history has all kinds of nodes, multis, quotas,
+//! ACLs, and a closed and an open session. Every successful transaction carries the digest that the Java leader
+//! expected.
 
 use bytes::Bytes;
 use oxkeeper_proto::txn::TxnEntry;
@@ -43,7 +43,7 @@ type Seen = BTreeMap<String, (Option<Vec<u8>>, String, String)>;
 fn seen(tree: &Tree) -> Seen {
     let mut nodes = Seen::new();
     tree.visit_all(|node| {
-        // The server fills the config node at its start, with the time of then.
+        // The server fills the config node at startup, with the current time.
         if node.path() != path::CONFIG {
             let stat = format!("{:?}", node.stat_persisted());
             nodes.insert(node.path(), (node.data().map(<[u8]>::to_vec), stat, format!("{:?}", node.acl())));

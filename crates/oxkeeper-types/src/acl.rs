@@ -1,8 +1,8 @@
-//! Access control lists as data: who ([`Id`]) may do what ([`Perms`]). Deciding is the replica's part.
+//! Access control lists: identities ([`Id`]) and their permissions ([`Perms`]). The replica enforces them.
 
 use std::sync::Arc;
 
-/// Permission bits of an ACL entry (reference `ZooDefs.Perms`). Unknown bits are kept as given.
+/// Permission bits of an ACL entry (ZooKeeper's `ZooDefs.Perms`). Unknown bits are kept as given.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct Perms(pub i32);
 
@@ -20,7 +20,7 @@ impl Perms {
     /// All five.
     pub const ALL: Perms = Perms(31);
 
-    /// Whether any bit of `wanted` is granted: the reference asks for `READ | ADMIN` in one go that way.
+    /// Whether any bit of `wanted` is granted, which is how ZooKeeper checks `READ | ADMIN`.
     pub const fn grants_any(self, wanted: Perms) -> bool {
         self.0 & wanted.0 != 0
     }
@@ -29,9 +29,9 @@ impl Perms {
 /// An identity: of a caller, or in an ACL entry. Both parts as given by the client (`None` is a null string).
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct Id {
-    /// Who vouches for it: `world`, `digest`, `ip`, `auth`, `x509`, `sasl`.
+    /// The authentication scheme: `world`, `digest`, `ip`, `auth`, `x509`, `sasl`.
     pub scheme: String,
-    /// Its name there.
+    /// The name within that scheme.
     pub id: String,
 }
 
@@ -63,7 +63,7 @@ impl Acl {
 /// A shared, immutable ACL: the same list is stored once however many nodes carry it.
 pub type AclList = Arc<[Acl]>;
 
-/// `world:anyone` with all permissions, the reference's `OPEN_ACL_UNSAFE`.
+/// `world:anyone` with all permissions, ZooKeeper's `OPEN_ACL_UNSAFE`.
 pub fn open_acl() -> Vec<Acl> {
     vec![Acl::new(Perms::ALL, Id::anyone())]
 }

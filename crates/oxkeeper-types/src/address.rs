@@ -1,4 +1,4 @@
-//! Addresses as text in Java's form: scripts look for them in four-letter words, ids and the log. The one place that knows it.
+//! Formats addresses as Java does, because scripts parse them in four-letter words, ids and the log.
 
 use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 

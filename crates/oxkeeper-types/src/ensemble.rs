@@ -1,8 +1,8 @@
-//! The members of an ensemble: who votes, where each is reached, with what weight, and under which version.
+//! An ensemble's membership: voters, addresses, weights and version.
 //!
-//! Owns the text form that stands in `server.N` lines, in `/zookeeper/config` and in dynamic configuration files;
-//! old servers compare it byte for byte, so it is kept exactly as the reference writes it (`QuorumServer.toString`,
-//! `QuorumMaj.toString`, `QuorumHierarchical.toString`). Must not know files, name look-up, or how quorums are counted.
+//! It defines the text form of `server.N` lines, `/zookeeper/config` and dynamic configuration files. Old servers
+//! compare it byte for byte, so it matches ZooKeeper's exactly (`QuorumServer.toString`, `QuorumMaj.toString`,
+//! `QuorumHierarchical.toString`). It does no I/O or name resolution, and counts no quorums.
 
 mod member;
 mod order;
@@ -58,15 +58,15 @@ pub enum EnsembleError {
     NotInGroup { server: ServerId },
     /// A server that two groups name.
     InManyGroups { server: ServerId },
-    /// A group names a server that does not vote and has no weight (the reference stops with a null pointer).
+    /// A group names a server that does not vote and has no weight (ZooKeeper stops with a null pointer).
     GroupOfStrangers { server: ServerId },
     /// A line that is neither a member, a group, a weight nor a version.
     UnknownKey { key: String },
 }
 
 impl Ensemble {
-    /// Reads key and value pairs as they stand in a configuration file; keys that do not belong to the membership
-    /// are left alone. Of two lines with the same key the later one counts.
+    /// Parses the key and value pairs of a configuration file, ignoring keys outside the membership. Of two lines with
+    /// the same key, the later one wins.
     pub fn from_entries<'a>(
         entries: impl IntoIterator<Item = (&'a str, &'a str)>,
         rules: MemberRules,
@@ -140,7 +140,7 @@ impl Ensemble {
     pub fn voters(&self) -> impl Iterator<Item = &Member> {
         self.members.values().filter(|m| m.role == Role::Participant)
     }
-    /// Members that only listen, by id.
+    /// Members that do not vote, by id.
     pub fn observers(&self) -> impl Iterator<Item = &Member> {
         self.members.values().filter(|m| m.role == Role::Observer)
     }
@@ -156,7 +156,7 @@ impl Ensemble {
         self.version = version;
     }
 
-    /// Reference `QuorumHierarchical.parse`: every voter in exactly one group, weight 1 unless given.
+    /// ZooKeeper's `QuorumHierarchical.parse`: every voter in exactly one group, weight 1 unless given.
     fn check_groups(
         &self,
         groups: BTreeMap<GroupId, Vec<ServerId>>,
@@ -183,8 +183,8 @@ impl Ensemble {
     }
 }
 
-/// The reference's text: members, groups, weights, version; lines joined by newlines, none at the end. The order inside
-/// each kind is that of the reference's hash maps, which is ascending as long as the ids are below 16.
+/// ZooKeeper's text: members, groups, weights, version; lines joined by newlines, none at the end. The order inside
+/// each kind is that of ZooKeeper's hash maps, which is ascending as long as the ids are below 16.
 impl fmt::Display for Ensemble {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         // How many properties the text is: members, the version, groups and weights.

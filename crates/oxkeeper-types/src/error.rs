@@ -1,4 +1,4 @@
-//! The error codes that a reply carries to a client (reference `KeeperException.Code`).
+//! The error codes that a reply carries to a client (ZooKeeper's `KeeperException.Code`).
 
 use std::fmt;
 
@@ -29,27 +29,27 @@ error_codes! {
     /// Operations after the failing one inside a failed multi.
     RuntimeInconsistency = -2, "RuntimeInconsistency";
     DataInconsistency = -3, "DataInconsistency";
-    /// Only clients say this: the connection broke before the answer.
+    /// Raised only by clients: the connection was lost before the response.
     ConnectionLoss = -4, "ConnectionLoss";
     /// The body of a request could not be decoded.
     MarshallingError = -5, "MarshallingError";
     /// The server is too old for the operation.
     Unimplemented = -6, "Unimplemented";
-    /// The server did not get it done in time.
+    /// The server did not complete it in time.
     OperationTimeout = -7, "OperationTimeout";
-    /// Such as deleting `/`, or a path that is none.
+    /// For example deleting `/`, or an invalid path.
     BadArguments = -8, "BadArguments";
     UnknownSession = -12, "UnknownSession";
-    /// Too few of the new members are there and up to date.
+    /// Too few members of the new configuration are connected and up to date.
     NewConfigNoQuorum = -13, "NewConfigNoQuorum";
-    /// Another change of the ensemble is under way.
+    /// Another reconfiguration is in progress.
     ReconfigInProgress = -14, "ReconfigInProgress";
     ApiError = -100, "APIError";
     /// There is no such node; for a creation, no parent.
     NoNode = -101, "NoNode";
-    /// The ACL of the node does not allow it to this session.
+    /// The node's ACL denies the operation to this session.
     NoAuth = -102, "NoAuth";
-    /// Somebody has changed it since that version.
+    /// The node's version differs from the expected one.
     BadVersion = -103, "BadVersion";
     /// The parent is ephemeral.
     NoChildrenForEphemerals = -108, "NoChildrenForEphemerals";
@@ -57,14 +57,14 @@ error_codes! {
     NodeExists = -110, "NodeExists";
     /// It has children.
     NotEmpty = -111, "Directory not empty";
-    /// The server has given the session up.
+    /// The session has expired.
     SessionExpired = -112, "Session expired";
     InvalidCallback = -113, "InvalidCallback";
     /// Empty, or with an identity that the server cannot check.
     InvalidAcl = -114, "InvalidACL";
     /// Credentials were refused.
     AuthFailed = -115, "AuthFailed";
-    /// The connection is closed instead; the code itself stays inside.
+    /// Not sent to clients; the connection is closed instead.
     SessionMoved = -118, "Session moved";
     /// A write at a server without a quorum.
     NotReadOnly = -119, "Not a read-only call";
@@ -75,9 +75,9 @@ error_codes! {
     /// `reconfigEnabled` is not set.
     ReconfigDisabled = -123, "Reconfig is disabled";
     SessionClosedRequireSaslAuth = -124, "Session closed because client failed to authenticate";
-    /// The quota of a node above is used up, and enforced.
+    /// An enforced quota of an ancestor is exhausted.
     QuotaExceeded = -125, "Quota has exceeded";
-    /// The server has more to do than it may take.
+    /// The server is overloaded.
     ThrottledOp = -127, "Op throttled due to high load";
 }
 

@@ -1,4 +1,4 @@
-//! What tells one history from another. Zxids cannot: every ensemble counts from the same number.
+//! The identity of a history. Zxids cannot distinguish histories, because every ensemble starts at the same number.
 
 pub mod audit;
 pub mod tail;

@@ -2,8 +2,8 @@
 
 use std::fmt;
 
-/// A transaction id: the epoch of the leader that proposed it in the high 32 bits, a counter in the low 32
-/// (Zab paper, section 3; reference `ZxidUtils`). Ordered as a signed 64-bit number, as on the wire.
+/// A transaction id: the epoch of the leader that proposed it in the high 32 bits, a counter in the low 32 (Zab paper,
+/// section 3; ZooKeeper's `ZxidUtils`). Ordered as a signed 64-bit number, as on the wire.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct Zxid(pub i64);
 
@@ -22,8 +22,8 @@ impl Zxid {
     pub const fn counter(self) -> u32 {
         self.0 as u32
     }
-    /// The zxid after this one in the same epoch, or `None` where the counter would reach its last value
-    /// (the reference starts a new epoch there: `XidRolloverException`).
+    /// The zxid after this one in the same epoch, or `None` where the counter would reach its last value (ZooKeeper
+    /// starts a new epoch there: `XidRolloverException`).
     pub const fn next(self) -> Option<Zxid> {
         if self.counter() >= 0xffff_fffe { None } else { Some(Zxid(self.0 + 1)) }
     }
@@ -44,7 +44,7 @@ impl fmt::Display for Zxid {
     }
 }
 
-/// The reign of one leader. Fits 32 bits on the wire, stored as decimal text in the epoch files.
+/// One leader's term. It fits 32 bits on the wire, and is decimal text in the epoch files.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Debug)]
 pub struct Epoch(pub i64);
 
@@ -79,8 +79,8 @@ pub struct ConnId(pub u64);
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub struct Xid(pub i32);
 
-/// Milliseconds: either a span, or a point on a clock that the edge hands in (wall clock for znode times,
-/// monotonic for deadlines; each use says which).
+/// Milliseconds: a duration, or a time from a clock that the I/O layer supplies. Znode times use the wall clock and
+/// deadlines a monotonic one; each use documents which.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Debug)]
 pub struct Millis(pub i64);
 

@@ -1,7 +1,7 @@
-//! The vocabulary of Oxkeeper: small value types that every other crate uses.
+//! Small value types that all other Oxkeeper crates use.
 //!
-//! Owns the meaning of numbers (ids, versions, codes) and of validated values (paths, ACLs).
-//! Must not know bytes on a wire (that is `oxkeeper-proto`), files, sockets or clocks.
+//! It defines typed numbers (ids, versions, codes) and validated values (paths, ACLs). It has no wire formats (see
+//! `oxkeeper-proto`), files, sockets or clocks.
 //!
 //! Start with [`id`]: all numbers with a meaning have a newtype there.
 

@@ -1,13 +1,13 @@
-//! What a znode carries beside its data: stat, owner, and the ways to create one.
+//! A znode's metadata: stat, owner and create modes.
 
 use crate::id::{SessionId, Zxid};
 
-/// The stat of a znode as a client sees it: 68 bytes on the wire (reference `Stat`).
+/// The stat of a znode as a client sees it: 68 bytes on the wire (ZooKeeper's `Stat`).
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Stat {
-    /// The transaction that has created the node.
+    /// The transaction that created the node.
     pub czxid: Zxid,
-    /// The one that has set its data last.
+    /// The transaction that last set its data.
     pub mzxid: Zxid,
     /// When it was created: wall clock of the leader, milliseconds since 1970.
     pub ctime: i64,
@@ -15,7 +15,7 @@ pub struct Stat {
     pub mtime: i64,
     /// How often its data was set.
     pub version: i32,
-    /// Creates plus deletes of children, which is 2 x the stored counter - the children there are.
+    /// Creates plus deletes of children: twice the stored counter, minus the current children.
     pub cversion: i32,
     /// How often its ACL was set.
     pub aversion: i32,
@@ -25,12 +25,12 @@ pub struct Stat {
     pub data_length: i32,
     /// How many children it has.
     pub num_children: i32,
-    /// The transaction that has created or deleted a child last.
+    /// The transaction that last created or deleted a child.
     pub pzxid: Zxid,
 }
 
-/// The stat of a znode as it is kept in snapshots: 60 bytes (reference `StatPersisted`).
-/// Its `cversion` counts creates only; `ephemeral_owner` is the raw value of [`Owner`].
+/// The stat of a znode as it is kept in snapshots: 60 bytes (ZooKeeper's `StatPersisted`). Its `cversion` counts
+/// creates only; `ephemeral_owner` is the raw value of [`Owner`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct StatPersisted {
     pub czxid: Zxid,
@@ -44,10 +44,10 @@ pub struct StatPersisted {
     pub pzxid: Zxid,
 }
 
-/// Who keeps a znode alive, packed into the 64-bit `ephemeralOwner` field (reference `EphemeralType`).
+/// What keeps a znode alive, packed into the 64-bit `ephemeralOwner` field (ZooKeeper's `EphemeralType`).
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum Owner {
-    /// Nobody: a persistent node.
+    /// A persistent node.
     None,
     Session(SessionId),
     /// Reaped once it had children and has none any more.
@@ -79,7 +79,7 @@ pub struct OwnerRules {
 pub struct UnknownOwner(pub i64);
 
 impl Owner {
-    /// Reads a raw owner; the order of the tests is the reference's (`EphemeralType.get`).
+    /// Reads a raw owner; the order of the tests is ZooKeeper's (`EphemeralType.get`).
     pub fn from_raw(raw: i64, rules: OwnerRules) -> Result<Owner, UnknownOwner> {
         let bits = raw as u64;
         if rules.extended_types {
@@ -113,23 +113,24 @@ impl Owner {
     }
 }
 
-/// The flag of a create request (reference `CreateMode`).
+/// The flag of a create request (ZooKeeper's `CreateMode`).
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 #[repr(i32)]
 pub enum CreateMode {
-    /// Until somebody deletes it.
+    /// Exists until it is deleted.
     Persistent = 0,
-    /// Until its session ends, at the latest.
+    /// Deleted when its session ends.
     Ephemeral = 1,
-    /// As [`CreateMode::Persistent`]; the server puts a number behind the name, which grows with every child of the parent.
+    /// Like [`CreateMode::Persistent`]. The server appends a sequence number, which increases with every child of the
+    /// parent.
     PersistentSequential = 2,
-    /// As [`CreateMode::Ephemeral`], with such a number.
+    /// Like [`CreateMode::Ephemeral`], with a sequence number.
     EphemeralSequential = 3,
-    /// Until some time after its last child has gone.
+    /// Deleted some time after its last child.
     Container = 4,
-    /// Until it has had no children and no change for a time that the request says.
+    /// Deleted once it has had no children and no changes for the requested TTL.
     PersistentWithTtl = 5,
-    /// As [`CreateMode::PersistentWithTtl`], with a number behind the name.
+    /// Like [`CreateMode::PersistentWithTtl`], with a sequence number.
     PersistentSequentialWithTtl = 6,
 }
 

@@ -1,4 +1,4 @@
-//! The operation codes of the client protocol and of transactions (reference `ZooDefs.OpCode`).
+//! The operation codes of the client protocol and of transactions (ZooKeeper's `ZooDefs.OpCode`).
 
 macro_rules! op_codes {
     ($($(#[$doc:meta])* $name:ident = $number:literal, $text:literal;)*) => {
@@ -10,7 +10,7 @@ macro_rules! op_codes {
         impl OpCode {
             pub const ALL: &'static [OpCode] = &[$(OpCode::$name,)*];
             pub const fn number(self) -> i32 { self as i32 }
-            /// The name that the reference's tools print.
+            /// The name that ZooKeeper's tools print.
             pub const fn name(self) -> &'static str {
                 match self { $(OpCode::$name => $text,)* }
             }
@@ -81,7 +81,7 @@ impl OpCode {
         )
     }
 
-    /// Whether a request of this kind is answered from the tree of the server that got it.
+    /// Whether the server that receives a request of this kind serves it from its own tree.
     pub const fn is_read(self) -> bool {
         matches!(
             self,

@@ -1,4 +1,4 @@
-//! Znode paths: the validity rules and the pieces of a valid path (reference `PathUtils`).
+//! Znode paths: the validity rules and the pieces of a valid path (ZooKeeper's `PathUtils`).
 
 use std::fmt;
 
@@ -9,7 +9,7 @@ pub const CONFIG: &str = "/zookeeper/config";
 pub const QUOTA_LIMITS_NODE: &str = "zookeeper_limits";
 pub const QUOTA_STATS_NODE: &str = "zookeeper_stats";
 
-/// Why a path is refused. The texts name the same facts as the reference's messages.
+/// Why a path is refused. The texts name the same facts as ZooKeeper's messages.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum PathError {
     Empty,
@@ -40,14 +40,14 @@ impl fmt::Display for PathError {
 }
 impl std::error::Error for PathError {}
 
-/// Whether a node name may contain `c`. Everything beyond the basic plane is a surrogate pair for the
-/// reference and therefore refused.
+/// Whether a node name may contain `c`. Everything beyond the basic plane is a surrogate pair for ZooKeeper and
+/// therefore refused.
 fn is_allowed(c: char) -> bool {
     !matches!(c as u32, 0..=0x1f | 0x7f..=0x9f | 0xd800..=0xf8ff | 0xfff0..=0x10_ffff)
 }
 
-/// Checks a path as the reference does. `sequential` is for a create request whose name gets a number
-/// appended: it is checked with a digit at its end, so that `/dir/` is fine there.
+/// Checks a path as ZooKeeper does. `sequential` is for a create request whose name gets a number appended: it is
+/// checked with a digit at its end, so that `/dir/` is fine there.
 pub fn validate(path: &str, sequential: bool) -> Result<(), PathError> {
     if path.is_empty() && !sequential {
         return Err(PathError::Empty);
@@ -124,7 +124,7 @@ pub fn utf16_length(text: &str) -> usize {
     if text.is_ascii() { text.len() } else { text.encode_utf16().count() }
 }
 
-/// Nodes that nobody can delete (reference `DataTree.isSpecialPath`).
+/// Nodes that cannot be deleted (ZooKeeper's `DataTree.isSpecialPath`).
 pub fn is_special(path: &str) -> bool {
     matches!(path, "/" | SYSTEM | QUOTA | CONFIG)
 }

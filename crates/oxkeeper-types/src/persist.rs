@@ -1,5 +1,5 @@
-//! What consensus asks of the disk, and what it hears back. The contract between the replica and storage:
-//! an acknowledgement is only ever built from a [`Persisted`].
+//! The contract between consensus and storage: disk requests and their completions. An acknowledgement is only ever
+//! built from a [`Persisted`].
 
 use crate::id::{Epoch, Zxid};
 use bytes::Bytes;
@@ -10,27 +10,26 @@ pub type TxnBytes = Bytes;
 /// One request to the disk. Requests are carried out in order.
 #[derive(Clone, Debug)]
 pub enum Persist {
-    /// Append to the transaction log. Answered by [`Persisted::Log`] once `fdatasync` has returned.
+    /// Append to the transaction log. Completed by [`Persisted::Log`] once `fdatasync` has returned.
     Append {
         zxid: Zxid,
         txn: TxnBytes,
     },
     /// Close the current log file; the next append starts a new one, named after its zxid.
     RollLog,
-    /// Cut the log right after `zxid` and drop later files, durably. Answered by [`Persisted::Truncated`], or by
+    /// Durably truncate the log after `zxid`, and drop later files. Completed by [`Persisted::Truncated`] or
     /// [`Persisted::CannotTruncate`].
     TruncateLog {
         zxid: Zxid,
     },
-    /// The snapshot that was received from a leader takes the place of all history, durably; the log goes on behind `zxid`.
-    /// Answered, as a truncation is, by the tree that there is now.
+    /// Durably replace all history with the snapshot received from a leader. The log continues after `zxid`. Like a
+    /// truncation, it completes with the resulting tree.
     InstallSnapshot {
         zxid: Zxid,
     },
     AcceptedEpoch(Epoch),
     CurrentEpoch(Epoch),
-    /// A leader's history has taken the place of one that was damaged: the mark of that goes, durably, after all that was asked
-    /// for before.
+    /// A leader's history has replaced a corrupt one: durably remove the marker, after all earlier requests.
     Healed,
 }
 
@@ -44,7 +43,8 @@ pub enum Persisted {
     Truncated {
         zxid: Zxid,
     },
-    /// Nothing was cut: snapshots and log do not lead to where the cut was to be. All through `last` is there as before.
+    /// Nothing was truncated, because the snapshots and log do not reach that zxid. Everything through `last` is
+    /// unchanged.
     CannotTruncate {
         last: Zxid,
     },

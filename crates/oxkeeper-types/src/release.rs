@@ -1,4 +1,4 @@
-//! What this release calls itself, wherever clients and scripts ask for a version.
+//! The version that this release reports to clients and scripts.
 
 /// The release of Apache ZooKeeper that it behaves as.
 pub const COMPATIBLE_WITH: &str = "3.9.5";

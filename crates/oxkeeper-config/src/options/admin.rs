@@ -1,13 +1,13 @@
-//! Rows of section 5.5 of the inventory, commands, metrics and the rest: CF161 to CF179.
+//! Keys for admin commands, metrics and logging.
 
 use super::*;
 
-/// Class names of the metrics providers that are known, each also by its last word alone.
+/// The class names of the known metrics providers. The simple name is accepted too.
 pub(crate) const METRICS_DEFAULT: &str = "org.apache.zookeeper.metrics.impl.DefaultMetricsProvider";
 pub(crate) const METRICS_NULL: &str = "org.apache.zookeeper.metrics.impl.NullMetricsProvider";
 pub(crate) const METRICS_PROMETHEUS: &str = "org.apache.zookeeper.metrics.prometheus.PrometheusMetricsProvider";
 
-/// How much a log says, from nothing to everything.
+/// Log levels, from least to most verbose.
 pub(crate) const LEVELS: &[&str] = &["off", "error", "warn", "info", "debug", "trace", "all"];
 const LEVEL: Kind = Kind::Choice { allowed: LEVELS, default: "info" };
 const ALL_LEVELS: Kind = Kind::Choice { allowed: LEVELS, default: "all" };

@@ -1,4 +1,4 @@
-//! Rows of section 5.1 of the inventory, basics and storage: CF012 to CF046.
+//! Basic and storage keys.
 
 use super::*;
 

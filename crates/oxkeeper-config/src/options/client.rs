@@ -1,4 +1,4 @@
-//! Rows of section 5.2 of the inventory, what clients meet: CF047 to CF083.
+//! Keys for client connections.
 
 use super::*;
 

@@ -1,4 +1,4 @@
-//! Rows of section 5.3 of the inventory, the ensemble: CF084 to CF118.
+//! Ensemble keys.
 
 use super::*;
 
@@ -107,7 +107,7 @@ pub(super) const ROWS: &[OptionDef] = &[
     g("observer.reconnectDelayMs", long(Unit::Ms, 0, 0), "Delay before an observer reconnects."),
     g(
         "testingonly.initialZxid",
-        // One is left before the last.
+        // Leaves one zxid before the last.
         Kind::Int { unit: Unit::Count, min: 0, max: 0xffff_fffd, default: Some(0), unset: "" },
         "Initial zxid counter of a new epoch. For tests only.",
     ),

@@ -1,4 +1,4 @@
-//! Rows of section 5.4 of the inventory, security: CF119 to CF160.
+//! Security keys.
 
 use super::*;
 

@@ -1,4 +1,4 @@
-//! Settings of what people look at: HTTP commands, metrics, the audit log, stalls, the log.
+//! Settings for HTTP commands, metrics, the audit log, stall detection and the server log.
 
 use std::path::PathBuf;
 
@@ -9,7 +9,7 @@ use crate::options::admin::{LEVELS, METRICS_DEFAULT, METRICS_NULL, METRICS_PROME
 use crate::reader::{Reader, wrong};
 use crate::report::ConfigError;
 
-/// Loggers of the reference (3.9 and before) that write what we write.
+/// ZooKeeper's audit loggers (through 3.9) whose output matches ours.
 const AUDIT_CLASSES: &[&str] =
     &["org.apache.zookeeper.audit.Slf4jAuditLogger", "org.apache.zookeeper.audit.Log4jAuditLogger"];
 
@@ -21,7 +21,7 @@ pub struct AdminServer {
     pub address: HostPort,
     /// Path of the commands, as in `/commands`.
     pub command_url: String,
-    /// `None`: for ever.
+    /// `None`: no timeout.
     pub idle_timeout_ms: Option<u64>,
     /// HTTPS and HTTP on the same port.
     pub port_unification: bool,
@@ -37,9 +37,9 @@ pub struct AdminServer {
 #[derive(Clone, Debug)]
 pub struct Metrics {
     pub provider: MetricsProvider,
-    /// Where Prometheus fetches them; `None`: nowhere over plain HTTP. Meant for that provider alone.
+    /// The Prometheus provider's plain HTTP endpoint, if any.
     pub prometheus_address: Option<HostPort>,
-    /// Span of the quantiles.
+    /// The time window of the quantiles.
     pub summary_rotation_s: u64,
 }
 
@@ -54,14 +54,14 @@ pub enum MetricsProvider {
     Prometheus,
 }
 
-/// The log of who changed what.
+/// The audit log.
 #[derive(Clone, Debug)]
 pub struct Audit {
-    /// `None`: nothing is told.
+    /// `None`: auditing is off.
     pub file: Option<PathBuf>,
 }
 
-/// Looks for stalls of the whole process (`jvm.pause.*`).
+/// Detects pauses of the whole process (`jvm.pause.*`).
 #[derive(Clone, Debug)]
 pub struct StallDetector {
     pub enabled: bool,
@@ -70,28 +70,28 @@ pub struct StallDetector {
     pub sleep_ms: u64,
 }
 
-/// The log that people read.
+/// The server log.
 #[derive(Clone, Debug, Default)]
 pub struct ServerLog {
-    /// How much is said; `None`: as it is without being asked.
+    /// `None`: the default level.
     pub level: Option<LogLevel>,
     pub console_threshold: LogLevel,
     pub file: Option<LogFile>,
-    /// Objects instead of lines of text.
+    /// JSON objects instead of text lines.
     pub json: bool,
 }
 
-/// A file beside the console.
+/// A log file in addition to the console.
 #[derive(Clone, Debug)]
 pub struct LogFile {
     pub path: PathBuf,
     pub threshold: LogLevel,
-    /// It is put aside when it has so many.
+    /// The size at which it is rotated.
     pub bytes_max: u64,
     pub files_kept: usize,
 }
 
-/// Each says what those before it say, too.
+/// Each level includes those before it.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
 pub enum LogLevel {
     Off,
@@ -138,7 +138,7 @@ impl Metrics {
             let allowed = format!("one of {METRICS_DEFAULT}, {METRICS_NULL}, {METRICS_PROMETHEUS}");
             return Err(wrong(row, &found, allowed));
         };
-        // The other providers ignore their settings in the reference, so a wrong one does not stop the start.
+        // ZooKeeper ignores these settings with other providers, so an invalid one does not prevent the start.
         let port = match r.int("metricsProvider.httpPort") {
             Err(error) if provider != MetricsProvider::Prometheus => {
                 r.warn_all(format!("{error}; ignored because {class} has no port"));
@@ -167,7 +167,7 @@ impl Audit {
                 "audit.impl.class={class} is a Java class and cannot be loaded: zookeeper_audit.log is written instead"
             ));
         }
-        // Named as in `conf/logback.xml` of a release; scripts and images say which directory that is.
+        // The name is that in ZooKeeper's `conf/logback.xml`; scripts and images set the directory.
         let file = r.path("log.dir").unwrap_or_default().join("zookeeper_audit.log");
         Ok(Audit { file: enabled.then_some(file) })
     }

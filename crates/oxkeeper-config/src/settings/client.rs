@@ -1,4 +1,4 @@
-//! Settings that clients meet: listeners, connections, sessions, limits, four-letter words.
+//! Client-facing settings: listeners, connections, sessions, limits and four-letter words.
 
 use std::collections::BTreeSet;
 
@@ -12,7 +12,7 @@ use crate::report::{At, ConfigError};
 /// The client ports and their connections.
 #[derive(Clone, Debug)]
 pub struct ClientEdge {
-    /// Where plain clients are served; port 0 takes any free one. For all addresses `is_any()` holds: listen at both families.
+    /// The plaintext client address; port 0 selects a free one. If `is_any()`, listen on IPv4 and IPv6.
     pub client_address: Option<HostPort>,
     /// Where TLS clients are served.
     pub secure_client_address: Option<HostPort>,
@@ -20,7 +20,7 @@ pub struct ClientEdge {
     pub listen_backlog: Option<u32>,
     /// Connections from one address (`maxClientCnxns`); `None` is no limit.
     pub connections_per_address_max: Option<u32>,
-    /// Connections in all (`maxCnxns`); `None` is no limit.
+    /// Total connections (`maxCnxns`); `None` is no limit.
     pub connections_max: Option<u32>,
     pub tcp_keep_alive: bool,
     /// How long a connection may take to open a session.
@@ -29,9 +29,9 @@ pub struct ClientEdge {
     pub io_threads: Option<u32>,
     /// Longest request (`jute.maxbuffer`).
     pub request_bytes_max: u32,
-    /// What a record may be longer than that once wrapped.
+    /// The extra size allowed for a request's log record.
     pub request_extra_bytes: u32,
-    /// Both together: the longest record of a log.
+    /// Their sum: the largest log record.
     pub record_bytes_max: u32,
     /// TLS and plain on `client_address`.
     pub port_unification: bool,
@@ -43,18 +43,18 @@ pub struct ClientEdge {
     pub early_drop_handshakes: bool,
     pub throttle: ConnectionThrottle,
     pub four_letter_words: FourLetterWords,
-    /// Serve reads while cut off from the others.
+    /// Serve reads without a quorum.
     pub read_only_mode: bool,
 }
 
-/// The bucket that new connections draw from (reference `BlueThrottle`).
+/// The token bucket for new connections (ZooKeeper's `BlueThrottle`).
 #[derive(Clone, PartialEq, Debug)]
 pub struct ConnectionThrottle {
     /// `None`: off.
     pub tokens: Option<u32>,
     pub fill_time_ms: u64,
     pub fill_count: u32,
-    /// Time between changes of the drop share; `None`: nothing is dropped early.
+    /// The interval between changes of the drop probability; `None`: nothing is dropped early.
     pub freeze_time_ms: Option<u64>,
     pub drop_increase: f64,
     pub drop_decrease: f64,
@@ -65,7 +65,7 @@ pub struct ConnectionThrottle {
     pub renew_session_weight: u32,
 }
 
-/// Which four-letter words are answered.
+/// The allowed four-letter words.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct FourLetterWords {
     /// `*`.
@@ -92,16 +92,16 @@ pub struct Sessions {
 /// Bounds on requests.
 #[derive(Clone, Debug)]
 pub struct Limits {
-    /// `globalOutstandingLimit`, as written: followers share it out.
+    /// `globalOutstandingLimit`, as configured. The followers divide it among them.
     pub requests_outstanding_max: u32,
     pub request_throttle: RequestThrottle,
     /// Size from which a request counts as large; `None`: none does.
     pub large_request_bytes: Option<u32>,
-    /// Bytes of large requests in the server at most.
+    /// The limit on the total size of large requests in flight.
     pub large_requests_bytes_max: u32,
 }
 
-/// What becomes of requests when there are too many.
+/// How requests are throttled under overload.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct RequestThrottle {
     /// `None`: off.
@@ -113,7 +113,7 @@ pub struct RequestThrottle {
     /// Stale once the connection is closed.
     pub stale_by_connection: bool,
     pub shutdown_timeout_ms: u64,
-    /// Wait after which a request is answered "throttled"; `None`: never.
+    /// The wait after which a request fails as throttled; `None`: never.
     pub throttled_op_wait_ms: Option<u64>,
 }
 
@@ -121,7 +121,7 @@ impl ClientEdge {
     pub(crate) fn read(r: &mut Reader) -> Result<ClientEdge, ConfigError> {
         let request_bytes_max: u32 = checked(r.int("jute.maxbuffer")?);
         warn_of_file_alone(r, "jute.maxbuffer");
-        // Reference `BinaryInputArchive`: never less, whatever is set, or not set beside a small `jute.maxbuffer`.
+        // The minimum of ZooKeeper's `BinaryInputArchive`, whatever is configured.
         let request_extra_bytes =
             r.int_opt("jute.maxbuffer.extrasize")?.map_or(request_bytes_max, checked).max(JUTE_EXTRA_BYTES_MIN as u32);
         let read_only_mode = r.flag("readonlymode.enabled")?;
@@ -136,7 +136,7 @@ impl ClientEdge {
             io_threads: r.int_opt("nio.numSelectorThreads")?.map(checked),
             request_bytes_max,
             request_extra_bytes,
-            // Reference `BinaryInputArchive.totalBufferSize`.
+            // ZooKeeper's `BinaryInputArchive.totalBufferSize`.
             record_bytes_max: request_bytes_max.saturating_add(request_extra_bytes).min(i32::MAX as u32),
             port_unification: r.flag("client.portUnification")?,
             reload_certificates: r.flag("client.certReload")?,
@@ -149,8 +149,8 @@ impl ClientEdge {
     }
 }
 
-/// A line of the file that means nothing to the reference: where it stands there alone, the limit of Java members, tools and the
-/// server that comes back is another one.
+/// ZooKeeper ignores this key in zoo.cfg. If it is set only there, Java members and tools, and this server after a
+/// rollback, have a different limit.
 fn warn_of_file_alone(r: &mut Reader, name: &'static str) {
     let row = r.row(name);
     if let Some(found) = r.sources.entry(name)
@@ -168,7 +168,7 @@ fn warn_of_file_alone(r: &mut Reader, name: &'static str) {
     }
 }
 
-/// An address without its port is a mistake (reference `QuorumPeerConfig.parseProperties`).
+/// An address without its port is an error (ZooKeeper's `QuorumPeerConfig.parseProperties`).
 fn listener(r: &mut Reader, port: &str, address: &str) -> Result<Option<HostPort>, ConfigError> {
     let address_row = r.row(address);
     let Some(number) = r.int_opt(port)? else {
@@ -202,7 +202,7 @@ impl ConnectionThrottle {
 }
 
 impl FourLetterWords {
-    /// `srvr` is always answered, `isro` with read-only mode (reference `FourLetterCommands.isEnabled`).
+    /// `srvr` is always allowed, and `isro` with read-only mode (ZooKeeper's `FourLetterCommands.isEnabled`).
     fn read(r: &mut Reader, read_only_mode: bool) -> FourLetterWords {
         let mut words: BTreeSet<String> = r.list("4lw.commands.whitelist").into_iter().collect();
         let is_valid =

@@ -1,6 +1,6 @@
-//! The list of members, this server's place in it, and the settings of quorum and election.
+//! The membership, this server's entry in it, and the quorum and election settings.
 //!
-//! Follows reference `QuorumPeerConfig.setupQuorumPeerConfig`: list, myid, client port, role, validity.
+//! Follows ZooKeeper's `QuorumPeerConfig.setupQuorumPeerConfig`: membership, myid, client port, role, validation.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -15,16 +15,17 @@ use crate::reader::Reader;
 use crate::report::{At, ConfigError, Warning};
 use crate::sources::{MainSource, ReadFile};
 
-/// All that a server of an ensemble needs besides what every server needs.
+/// The additional settings of an ensemble member.
 #[derive(Clone, Debug)]
 pub struct EnsembleConfig {
     pub my_id: ServerId,
-    /// This server's role, by the list of members.
+    /// This server's role in the membership.
     pub role: Role,
     pub members: Ensemble,
-    /// A list that was proposed but not activated before the last stop (`<zoo.cfg>.dynamic.next`). Only with `reconfigEnabled`.
+    /// A membership that was proposed but not activated before the last stop (`<zoo.cfg>.dynamic.next`). Only with
+    /// `reconfigEnabled`.
     pub last_seen: Option<Ensemble>,
-    /// Where the list comes from; `None`: from the configuration file itself.
+    /// `None` if the membership is in the configuration file itself.
     pub dynamic_config_file: Option<PathBuf>,
     pub init_limit_ticks: u32,
     pub sync_limit_ticks: u32,
@@ -45,7 +46,7 @@ pub struct EnsembleConfig {
     pub leader_connect_retry_delay_ms: u64,
     pub observer_reconnect_delay_ms: u64,
     pub observer_election_delay_ms: u64,
-    /// What the counter of an epoch begins behind; not 0 in tests alone.
+    /// The value after which an epoch's counter starts. Only tests set it.
     pub counter_initial: u32,
     pub leader_tcp_no_delay: bool,
     pub follower_tcp_no_delay: bool,
@@ -65,7 +66,7 @@ pub struct ElectionSettings {
     pub connect_timeout_ms: u64,
     /// `None`: by tick time and sync limit.
     pub read_timeout_ms: Option<u64>,
-    /// `None`: for ever.
+    /// `None`: no limit.
     pub bind_retries_max: Option<u32>,
     pub tcp_keep_alive: bool,
     pub notification_ms_min: u64,
@@ -84,21 +85,21 @@ pub struct QuorumSasl {
     pub service_principal: String,
 }
 
-/// What the list of members came to.
+/// The parsed membership.
 pub(crate) struct Membership {
     pub members: Ensemble,
     pub last_seen: Option<Ensemble>,
     pub my_id: Option<ServerId>,
     pub role: Role,
     pub dynamic_config_file: Option<PathBuf>,
-    /// Whether this server runs with others, or on its own.
+    /// False for a standalone server.
     pub distributed: bool,
 }
 
 type Result<T> = std::result::Result<T, ConfigError>;
 
 impl Membership {
-    /// Reads the list and myid; takes over or fills in the client addresses of this server's own line.
+    /// Reads the membership and myid, and reconciles the client addresses with this server's own line.
     pub(crate) fn read(
         r: &mut Reader,
         main: &MainSource,
@@ -147,7 +148,7 @@ impl Membership {
     }
 }
 
-/// Reference `QuorumPeerConfig.parse`: the file has members only, and no version, which is in its name.
+/// As in ZooKeeper's `QuorumPeerConfig.parse`, the file has only members. The version is in its name.
 fn dynamic_entries(r: &mut Reader, path: &Path, read_file: &mut ReadFile) -> Result<Vec<Entry>> {
     let is_member = |key: &str| key.starts_with("server.") || key.starts_with("group") || key.starts_with("weight");
     if let Some(entry) = r.sources.entries.iter().find(|entry| is_member(&entry.key)) {
@@ -182,7 +183,7 @@ fn parse_entries(path: &Path, text: &str) -> Result<Vec<Entry>> {
         .map_err(|e| ConfigError::Escape { at: At { source: path.display().to_string(), line: Some(e.line) } })
 }
 
-/// The version at the end of a dynamic file's name (reference `getVersionFromFilename`).
+/// The version at the end of a dynamic file's name (ZooKeeper's `getVersionFromFilename`).
 fn version_of_name(path: &Path) -> Option<oxkeeper_types::Zxid> {
     let name = path.to_string_lossy();
     let (_, end) = name.rsplit_once('.')?;
@@ -207,7 +208,7 @@ fn parse_members(entries: &[Entry], source: &str, rules: MemberRules) -> Result<
     })
 }
 
-/// How many voters there are, once that makes sense (reference `parseDynamicConfig`).
+/// Validates and returns the number of voters (ZooKeeper's `parseDynamicConfig`).
 fn check_voters(r: &mut Reader, members: &Ensemble, standalone_enabled: bool, source: &str) -> Result<usize> {
     let (voters, observers) = (members.voters().count(), members.observers().count());
     let conflict = |text: &str| {
@@ -236,8 +237,8 @@ fn check_voters(r: &mut Reader, members: &Ensemble, standalone_enabled: bool, so
     Ok(voters)
 }
 
-/// `myid` in the data directory; its first line counts. Any number will do for a server on its own, as in the reference; among
-/// others it must be one of the list.
+/// Reads the first line of `myid` in the data directory. As in ZooKeeper, a standalone server may have any number; a
+/// member's must be in the membership.
 fn read_my_id(r: &mut Reader, data_dir: &Path, read_file: &mut ReadFile) -> Result<Option<ServerId>> {
     let path = data_dir.join("myid");
     let Some(text) = read(&path, read_file, "it must be a readable text file with this server's ID")? else {
@@ -258,8 +259,8 @@ fn read_my_id(r: &mut Reader, data_dir: &Path, read_file: &mut ReadFile) -> Resu
     }
 }
 
-/// One client address may stand in both places only if it is the same (reference `setupClientPort`). The line of the list
-/// counts. Names are not looked up here: where one side is a name, only the ports are compared.
+/// A client address that is set in both places must be the same (ZooKeeper's `setupClientPort`); the member's line
+/// wins. Names are not resolved here, so if either side is a name, only the ports are compared.
 fn share_address(
     r: &mut Reader,
     at: &At,
@@ -288,7 +289,7 @@ fn share_address(
     Ok(())
 }
 
-/// The list of members beats `peerType` (reference `setupPeerType`).
+/// The membership takes precedence over `peerType` (ZooKeeper's `setupPeerType`).
 fn role(r: &mut Reader, members: &Ensemble, my_id: Option<ServerId>) -> Result<Role> {
     let by_list = my_id.and_then(|id| members.member(id)).map_or(Role::Participant, |me: &Member| me.role);
     let by_key = if r.choice("peerType")? == "observer" { Role::Observer } else { Role::Participant };
@@ -301,8 +302,8 @@ fn role(r: &mut Reader, members: &Ensemble, my_id: Option<ServerId>) -> Result<R
     Ok(by_list)
 }
 
-/// `<zoo.cfg>.dynamic.next`, looked for only beside a dynamic file. Without reconfiguration it is an old one, and would count in
-/// every quorum (ZOOKEEPER-3829).
+/// `<zoo.cfg>.dynamic.next`, read only if there is a dynamic file. Without reconfiguration it is stale, and would count
+/// in every quorum (ZOOKEEPER-3829).
 fn last_seen(main: &MainSource, rules: MemberRules, read_file: &mut ReadFile) -> Result<Option<Ensemble>> {
     let MainSource::File { path, .. } = main else { return Ok(None) };
     let path = PathBuf::from(crate::rewrite::proposed_file_name(path));
@@ -320,7 +321,7 @@ fn no_file(path: &Path, reason: &str, advice: &str) -> ConfigError {
 }
 
 impl EnsembleConfig {
-    /// Reads the settings in any case, so that a wrong one is told of on a server of its own too.
+    /// Reads the settings in any case, so that a standalone server reports invalid ones too.
     pub(crate) fn read(
         r: &mut Reader,
         membership: Membership,
@@ -437,7 +438,7 @@ impl Settings {
     }
 }
 
-/// A hook of the reference's tests (`Leader.lead`), for the end of an epoch.
+/// ZooKeeper's test hook for zxid rollover (`Leader.lead`).
 fn counter_initial(r: &mut Reader) -> Result<u32> {
     let row = r.row("testingonly.initialZxid");
     let value = r.int(row.name)?;
@@ -454,14 +455,14 @@ fn counter_initial(r: &mut Reader) -> Result<u32> {
     Ok(checked(value))
 }
 
-/// Here the property beats the file (reference `QuorumPeer.getSyncEnabled`).
+/// Here the property takes precedence over the file (ZooKeeper's `QuorumPeer.getSyncEnabled`).
 fn sync_enabled(r: &mut Reader) -> Result<bool> {
     let row = r.row("syncEnabled");
     let found = r.sources.property(row.also[0]).or_else(|| r.sources.find(row));
     r.flag_of(row, found)
 }
 
-/// Ids above this leave no room for the mark of a node with a time to live (reference `EphemeralType`).
+/// A higher id would collide with the marker of TTL nodes (ZooKeeper's `EphemeralType`).
 const EXTENDED_SERVER_ID_MAX: i64 = 254;
 
 fn check_my_id(r: &mut Reader, membership: &Membership, data_dir: &Path, extended_types: bool) -> Result<ServerId> {

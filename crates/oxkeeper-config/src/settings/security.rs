@@ -1,4 +1,4 @@
-//! Settings of authentication and TLS. Stores and password files are read by those who open them.
+//! Authentication and TLS settings. The code that uses the stores and password files reads them.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -8,7 +8,7 @@ use super::checked;
 use crate::reader::{Reader, wrong};
 use crate::report::ConfigError;
 
-/// Text that never shows in logs: formatting it for debugging gives stars.
+/// Text that `Debug` masks, so that it never appears in logs.
 #[derive(Clone, PartialEq, Eq, Default)]
 pub struct Secret(String);
 
@@ -25,7 +25,7 @@ impl fmt::Debug for Secret {
     }
 }
 
-/// Who may do what, and how they prove who they are.
+/// Authentication and authorisation settings.
 #[derive(Clone, Debug)]
 pub struct Security {
     /// `authProvider.<name>`: class names by name; `x509` is added where TLS clients are served.
@@ -77,7 +77,7 @@ pub struct Tls {
     pub ocsp: bool,
     /// `context.supplier.class`
     pub context_supplier: Option<String>,
-    /// Time to tell TLS from plain.
+    /// The time allowed to detect whether a connection uses TLS.
     pub detection_timeout_ms: u64,
 }
 
@@ -88,11 +88,11 @@ pub struct Store {
     pub password: Option<Secret>,
     /// A file with the password; it wins over `password`.
     pub password_path: Option<PathBuf>,
-    /// JKS, PEM, PKCS12 or BCFKS; `None`: by the file's ending.
+    /// JKS, PEM, PKCS12 or BCFKS; `None`: by the file's extension.
     pub kind: Option<&'static str>,
 }
 
-/// Whether the other side must show a certificate.
+/// Whether the peer must present a certificate.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ClientAuth {
     None,
@@ -103,8 +103,8 @@ pub enum ClientAuth {
 const X509_PROVIDER: &str = "org.apache.zookeeper.server.auth.X509AuthenticationProvider";
 
 impl Security {
-    /// Whether an authentication scheme of this name exists (reference `ProviderRegistry`): by its own switch, or by a class
-    /// that `authProvider.*` names. Classes of others than ZooKeeper cannot be loaded, so their schemes do not exist.
+    /// Whether this authentication scheme is enabled (ZooKeeper's `ProviderRegistry`), by its own switch or by a class
+    /// in `authProvider.*`. Third-party classes cannot be loaded, so their schemes do not exist.
     pub fn knows_scheme(&self, scheme: &str) -> bool {
         let has = |class: &str| self.auth_providers.values().any(|name| name.contains(class));
         match scheme {
@@ -117,7 +117,7 @@ impl Security {
         }
     }
 
-    /// Clients cannot be asked for a scheme that nobody can prove anything by (reference `AuthenticationHelper`).
+    /// A scheme without a provider cannot be enforced (ZooKeeper's `AuthenticationHelper`).
     fn check_enforced_schemes(&self, r: &Reader) -> Result<(), ConfigError> {
         let asked = self.enforced_schemes.iter().flatten().map(|scheme| ("enforce.auth.schemes", scheme.as_str()));
         let sasl = self.session_requires_sasl.then_some(("sessionRequireClientSASLAuth", "sasl"));
@@ -202,7 +202,8 @@ pub(crate) fn read_kerberos(r: &mut Reader, properties: &mut BTreeMap<String, St
     }
 }
 
-/// Reference `QuorumPeerConfig.configureSSLAuth`: x509 comes by itself, any other scheme needs its class.
+/// As in ZooKeeper's `QuorumPeerConfig.configureSSLAuth`, x509 is registered automatically, and any other scheme needs
+/// its class.
 fn check_tls_scheme(r: &Reader, scheme: &str, providers: &mut BTreeMap<String, String>) -> Result<(), ConfigError> {
     if scheme == "x509" {
         providers.entry("x509".to_string()).or_insert_with(|| X509_PROVIDER.to_string());

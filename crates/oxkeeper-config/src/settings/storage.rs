@@ -1,4 +1,4 @@
-//! Settings of the disk and of the tree.
+//! Storage and tree settings.
 
 use std::path::{Path, PathBuf};
 
@@ -13,7 +13,7 @@ pub struct Storage {
     pub data_dir: PathBuf,
     /// Transaction logs; `data_dir` unless set.
     pub data_log_dir: PathBuf,
-    /// How much of a log file is allocated ahead.
+    /// The preallocation size of a log file.
     pub log_allocation_bytes: u64,
     /// Transactions between snapshots, at least 2.
     pub snap_count: u32,
@@ -27,9 +27,9 @@ pub struct Storage {
     pub snapshot_size_factor: Option<f64>,
     /// Always send learners a snapshot.
     pub force_snapshot_sync: bool,
-    /// A sync that takes longer is warned of.
+    /// A slower sync causes a warning.
     pub fsync_warning_threshold_ms: u64,
-    /// Sync before answering. Off risks data.
+    /// Sync before responding. Turning it off risks data loss.
     pub force_sync: bool,
     pub flush_delay_ms: u64,
     pub write_queue_poll_ms_max: u64,
@@ -39,14 +39,14 @@ pub struct Storage {
     pub snap_retain_count: u32,
     /// Time between purges; `None`: off.
     pub purge_interval_ms: Option<u64>,
-    /// How fast old files are read to find damage; `None`: not at all.
+    /// The rate at which old files are scanned for corruption; `None`: off.
     pub scrub_bytes_per_second: Option<u64>,
     pub compression: Compression,
     /// Start from logs without a snapshot.
     pub trust_empty_snapshot: bool,
     /// End snapshots with the last zxid.
     pub serialize_last_processed_zxid: bool,
-    /// Make missing data directories.
+    /// Create missing data directories.
     pub data_dir_autocreate: bool,
     /// Trust an empty database at the first start.
     pub database_autocreate: bool,
@@ -141,7 +141,7 @@ impl Storage {
     }
 }
 
-/// Reference `VerifyingFileFactory.warnForRelativePath`: `./` says that it is meant.
+/// As in ZooKeeper's `VerifyingFileFactory.warnForRelativePath`, `./` shows that a relative path is intended.
 pub(crate) fn warn_if_relative(r: &mut Reader, key: &str, path: &Path) {
     let Some(found) = r.sources.entry(key) else { return };
     if path.is_relative() && !path.to_string_lossy().starts_with("./") {

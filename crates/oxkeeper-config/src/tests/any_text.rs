@@ -1,8 +1,8 @@
-//! No text, however odd, makes the reader panic.
+//! No input makes the parser panic.
 
 use super::*;
 
-/// Lines that come near real ones, so that the rules between keys are reached.
+/// Near-valid lines, so that the rules between keys are reached.
 fn line() -> impl Strategy<Value = String> {
     let names: Vec<String> = options::all().map(|row| row.name.replace('*', "1")).collect();
     let values = prop::sample::select(vec![

@@ -38,7 +38,7 @@ fn keys_without_effect_yet_are_named_in_one_warning_and_java_ones_in_none() {
     );
 }
 
-/// A value that the row allows beside the defaults of all others.
+/// A value that is valid while all other keys have their defaults.
 fn some_value(row: &OptionDef) -> String {
     match row.kind {
         Kind::Int { min, default, .. } => default.unwrap_or(min.max(1)).to_string(),
@@ -60,7 +60,7 @@ fn no_key_is_left_unimplemented() {
         let port = if key == "secureClientPortAddress" { "secureClientPort=2281\n" } else { "" };
         let config = match load_with(&base(&format!("{port}{key}={}", some_value(row))), &[]) {
             Ok(config) => config,
-            // Keys of ensembles need others beside them, and some of a Java machine may not stand in the file.
+            // Ensemble keys depend on others, and some JVM keys are not allowed in the file.
             Err(_) => continue,
         };
         let keys = warnings(&config)
@@ -73,7 +73,7 @@ fn no_key_is_left_unimplemented() {
     }
 }
 
-/// They tune a Java machine, or are hooks of the reference's tests.
+/// They tune the JVM, or are hooks for ZooKeeper's tests.
 const ACCEPTED_IN_SILENCE: &str = "\
     maxResponseCacheSize maxGetChildrenResponseCacheSize watchManagerName watcherCleanThreadsNum watcherCleanThreshold \
     watcherCleanIntervalInSeconds maxInProcessingDeadWatchers bitHashCacheSize nio.directBufferBytes nio.shutdownTimeout \

@@ -1,4 +1,4 @@
-//! The list of members: lines of the configuration, the dynamic file, roles, ids, limits.
+//! The membership: configuration lines, the dynamic file, roles, ids and limits.
 
 use super::*;
 

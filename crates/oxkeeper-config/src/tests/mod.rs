@@ -1,4 +1,4 @@
-//! What a configuration file leads to: values, warnings and errors, word for word.
+//! The values, warnings and exact errors that a configuration file produces.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -20,7 +20,7 @@ mod oracle;
 mod reference_page;
 mod values;
 
-/// Files beside the configuration, by path.
+/// Other files, by path.
 type Files<'a> = &'a [(&'a str, &'a str)];
 
 fn inputs(text: &str) -> Inputs {
@@ -39,7 +39,7 @@ fn load_all(text: &str, files: Files) -> Result<ServerConfig, ConfigError> {
     ServerConfig::load(&inputs(text), &|_| None, &mut reading(files))
 }
 
-/// A configuration that is fine but for `text`, without other files.
+/// A valid configuration with `text` added, and no other files.
 fn load(text: &str) -> Config {
     load_with(&base(text), &[]).unwrap()
 }

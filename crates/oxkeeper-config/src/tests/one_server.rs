@@ -1,4 +1,4 @@
-//! What a server has with or without others: directories, listeners, timeouts, words, security.
+//! Settings of every server: directories, listeners, timeouts, four-letter words and security.
 
 use super::*;
 

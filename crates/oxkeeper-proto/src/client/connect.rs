@@ -1,4 +1,4 @@
-//! The handshake: the first frame of a connection, and its answer.
+//! The handshake: a connection's first frame and its response.
 
 use crate::jute::{DecodeError, Reader, Writer};
 use oxkeeper_types::{SessionId, Zxid};
@@ -12,13 +12,13 @@ pub type Password = [u8; PASSWORD_BYTES];
 pub struct ConnectRequest {
     pub protocol_version: i32,
     pub last_zxid_seen: Zxid,
-    /// Wanted session timeout in milliseconds.
+    /// The requested session timeout in milliseconds.
     pub timeout_ms: i32,
-    /// 0 asks for a new session.
+    /// 0 requests a new session.
     pub session: SessionId,
     /// As sent: any length, a null becomes empty.
     pub password: Vec<u8>,
-    /// `None` where the client did not send the flag; then the answer has none either (ZOOKEEPER-4814).
+    /// `None` if the client did not send the flag; then the response omits it too (ZOOKEEPER-4814).
     pub read_only: Option<bool>,
 }
 
@@ -45,7 +45,7 @@ impl ConnectRequest {
     }
 }
 
-/// The answer to the handshake. A refused session gets timeout 0, session 0 and a zero password.
+/// The handshake response. A refused session gets timeout 0, session 0 and a zero password.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ConnectResponse {
     pub protocol_version: i32,

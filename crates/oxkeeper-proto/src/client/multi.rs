@@ -1,4 +1,4 @@
-//! Multi and multiRead: a list of operations framed by headers (reference `MultiOperationRecord`, `MultiResponse`).
+//! Multi and multiRead: a list of operations framed by headers (ZooKeeper's `MultiOperationRecord`, `MultiResponse`).
 
 use super::request::{
     CheckVersionRequest, CreateRequest, CreateTtlRequest, DeleteRequest, PathWatchRequest, SetDataRequest,
@@ -6,7 +6,7 @@ use super::request::{
 use crate::jute::{DecodeError, Reader, Writer};
 use oxkeeper_types::{CreateMode, OpCode, Stat};
 
-/// One operation inside a multi, its type as the reference re-derives it from the create flag (`Op.Create.getOpcode`).
+/// One operation inside a multi, its type as ZooKeeper re-derives it from the create flag (`Op.Create.getOpcode`).
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum MultiOp<'a> {
     /// `op` is create, create2 or createContainer; the flag is a known one.
@@ -80,8 +80,8 @@ impl MultiHeader {
     }
 }
 
-/// Reads the operations of a multi or multiRead. Every fault that the reference finds while decoding (a bad flag,
-/// a type that has no place here, reads mixed with writes) is an error for the request as a whole.
+/// Decodes the operations of a multi or multiRead. Every error that ZooKeeper finds while decoding (an invalid flag or
+/// type, or reads mixed with writes) fails the whole request.
 pub fn read_multi<'a>(r: &mut Reader<'a>) -> Result<MultiOps<'a>, DecodeError> {
     let mut ops: MultiOps<'a> = Vec::new();
     loop {
@@ -137,7 +137,7 @@ pub enum MultiResult {
     Create {
         path: String,
     },
-    /// create2, createTTL and createContainer all answer as create2.
+    /// create2, createTTL and createContainer all have a create2 result.
     Create2 {
         path: String,
         stat: Stat,

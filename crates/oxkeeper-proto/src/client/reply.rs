@@ -3,7 +3,7 @@
 use crate::jute::{DecodeError, Reader, Writer};
 use oxkeeper_types::{Xid, Zxid};
 
-/// In front of every answer but the handshake's. A body follows only where `error` is 0.
+/// Precedes every response except the handshake's. A body follows only if `error` is 0.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct ReplyHeader {
     pub xid: Xid,
@@ -24,7 +24,7 @@ impl ReplyHeader {
     }
 }
 
-/// What happened to a watched node (reference `Watcher.Event.EventType`).
+/// What happened to a watched node (ZooKeeper's `Watcher.Event.EventType`).
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 #[repr(i32)]
 pub enum EventType {

@@ -1,11 +1,11 @@
-//! Request header and request bodies. Bodies borrow from the frame; a null where the reference needs a value is a
-//! decode error, because the reference fails there with the same answer (`MarshallingError`).
+//! Request header and request bodies. Bodies borrow from the frame. A null in a required field is a decode error,
+//! because ZooKeeper responds to it with the same `MarshallingError`.
 
 use crate::jute::{DecodeError, Reader, Strings, Writer, read_acl_list};
 use oxkeeper_types::{Acl, Xid, Zxid};
 use std::borrow::Cow;
 
-/// In front of every request. The type is kept as a number: an unknown one has its own answer.
+/// Precedes every request. The type stays a number, because an unknown one has its own response.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct RequestHeader {
     pub xid: Xid,
@@ -83,16 +83,17 @@ requests! {
     /// sync: the path is echoed, null included.
     SyncRequest { path: optional_string }
     GetEphemeralsRequest { prefix: optional_string }
-    /// checkWatches, removeWatches: `watcher_type` is 1 children, 2 data, 3 any, 4 persistent, 5 recursive.
-    /// No watch is on a null path, but the reference asks.
+    /// checkWatches, removeWatches: `watcher_type` is 1 children, 2 data, 3 any, 4 persistent, 5 recursive. ZooKeeper
+    /// accepts a null path, which has no watches.
     WatchesRequest { path: optional_string, watcher_type: int }
-    /// `mode` 0 persistent, 1 persistent recursive. A null path is taken by the reference and closes the connection later.
+    /// `mode` is 0 for persistent, 1 for persistent recursive. ZooKeeper accepts a null path, and closes the connection
+    /// later.
     AddWatchRequest { path: optional_string, mode: int }
     SetWatchesRequest { relative_zxid: zxid, data: strings, exist: strings, child: strings }
     SetWatches2Request {
         relative_zxid: zxid, data: strings, exist: strings, child: strings, persistent: strings, recursive: strings,
     }
-    /// xid -4. `scheme` names an authentication provider, `auth` is its business.
+    /// xid -4. `scheme` names the authentication provider that interprets `auth`.
     AuthRequest { kind: int, scheme: optional_string, auth: data }
     ReconfigRequest {
         joining: optional_string, leaving: optional_string, new_members: optional_string, config_version: long,

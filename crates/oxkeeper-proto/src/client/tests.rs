@@ -1,4 +1,4 @@
-//! Layouts that clients depend on, and the multi rules of the inventory (CW193-CW196).
+//! Layouts that clients depend on, and the decoding rules of a multi.
 
 use super::*;
 use crate::jute::{DecodeError, Reader, Writer};

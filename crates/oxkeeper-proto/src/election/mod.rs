@@ -1,5 +1,5 @@
-//! Messages of the election port: the greeting of a connection, then length-prefixed notifications
-//! (reference `QuorumCnxManager.InitialMessage`, `FastLeaderElection.buildMsg` and its `WorkerReceiver`).
+//! Messages of the election port: the greeting of a connection, then length-prefixed notifications (ZooKeeper's
+//! `QuorumCnxManager.InitialMessage`, `FastLeaderElection.buildMsg` and its `WorkerReceiver`).
 
 use crate::jute::{DecodeError, Reader, Writer};
 use oxkeeper_types::limits::{ELECTION_ADDRESS_BYTES_MAX, ELECTION_FRAME_BYTES_MAX};
@@ -9,12 +9,12 @@ use oxkeeper_types::{Epoch, ServerId, Zxid};
 const PROTOCOL_V1: i64 = -65536;
 /// First word of a greeting that carries several addresses, joined by `|`.
 const PROTOCOL_V2: i64 = -65535;
-/// First word of a member that has lost transactions and asks for them. Servers of the reference close such a connection: later releases know no
-/// such version, and those of 3.4 no such length as follows.
+/// First word of a member's request for lost transactions. ZooKeeper closes such a connection: later releases reject
+/// the version, and 3.4 the length that follows.
 const LOST_TXNS: i64 = -0x6f78_6b70;
 /// Version of the notification format that we write: with the sender's configuration.
 const NOTIFICATION_VERSION: i32 = 2;
-/// The id that an observer without one of its own sends; the receiver makes one up (reference `OBSERVER_ID`).
+/// The id that an observer without one sends. The receiver assigns one (ZooKeeper's `OBSERVER_ID`).
 pub const OBSERVER_WITHOUT_ID: ServerId = ServerId(i64::MAX);
 
 /// What a dialling server sends first.
@@ -25,14 +25,14 @@ pub struct Greeting {
     pub addresses: Vec<String>,
 }
 
-/// What stands at the front of a fresh election connection.
+/// The start of a new election connection.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum GreetingRead {
     Whole {
         greeting: Greeting,
         consumed: usize,
     },
-    /// It is no election that this server wants, but what lies between two transactions.
+    /// A request for the transactions between two zxids.
     Lost {
         after: Zxid,
         before: Zxid,
@@ -41,8 +41,8 @@ pub enum GreetingRead {
     Partial,
 }
 
-/// Asks for what lies between two transactions. The answer is a frame for each, and one without a body behind the last; where the connection
-/// ends without that, there is no answer.
+/// Requests the transactions between two zxids. The response has a frame for each, and then an empty one. Without that,
+/// it is incomplete.
 pub fn write_lost(server: ServerId, after: Zxid, before: Zxid, out: &mut Vec<u8>) {
     let mut w = Writer::new(out);
     w.long(LOST_TXNS);
@@ -91,7 +91,7 @@ impl Greeting {
     }
 }
 
-/// What a server does, as it tells the others (reference `QuorumPeer.ServerState` ordinals).
+/// A server's state as it reports it to its peers (the ordinals of ZooKeeper's `QuorumPeer.ServerState`).
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 #[repr(i32)]
 pub enum PeerState {
@@ -127,7 +127,7 @@ pub struct Notification {
     pub peer_epoch: Epoch,
     /// Format version: 0 from 3.4 servers, 2 with a configuration.
     pub version: i32,
-    /// The sender's configuration, its text as sent; `None` where there is none or it is broken.
+    /// The sender's configuration text, or `None` if it is missing or malformed.
     pub config: Option<String>,
 }
 
@@ -146,8 +146,8 @@ impl Notification {
         });
     }
 
-    /// Reads the body of a frame. `Ok(None)` for a message that is skipped with the connection kept: an unknown state
-    /// or a configuration whose length cannot be.
+    /// Decodes the body of a frame. `Ok(None)` for a message that is skipped without closing the connection: an unknown
+    /// state, or an invalid configuration length.
     pub fn read(body: &[u8]) -> Result<Option<Notification>, DecodeError> {
         let mut r = Reader::unbounded(body);
         let state = r.int()?;
@@ -156,7 +156,7 @@ impl Notification {
         let round = r.long()?;
         // 28 bytes: the oldest format, without an epoch; it is the zxid's.
         let peer_epoch = if r.is_empty() { zxid.epoch() } else { Epoch(r.long()?) };
-        // 40 bytes: servers of 3.4; four bytes that say nothing follow the epoch.
+        // 40 bytes: 3.4 servers, which pad the epoch with four bytes.
         let version = if body.len() <= 40 { 0 } else { r.int()? };
         let config = if version > 1 {
             let length = r.int()?;

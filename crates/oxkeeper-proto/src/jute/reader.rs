@@ -3,8 +3,8 @@
 use super::DecodeError;
 use std::borrow::Cow;
 
-/// A cursor over one record. Buffers and strings longer than its budget are refused, as by
-/// `jute.maxbuffer` + `jute.maxbuffer.extrasize` in the reference.
+/// A cursor over one record. Buffers and strings longer than its budget are refused, as by `jute.maxbuffer` +
+/// `jute.maxbuffer.extrasize` in ZooKeeper.
 #[derive(Clone, Debug)]
 pub struct Reader<'a> {
     bytes: &'a [u8],
@@ -68,11 +68,11 @@ impl<'a> Reader<'a> {
         self.take(length as usize).map(Some)
     }
 
-    /// A string, `None` where it is null. Malformed UTF-8 becomes U+FFFD, never an error (reference `readString`).
+    /// A string, `None` where it is null. Malformed UTF-8 becomes U+FFFD, never an error (ZooKeeper's `readString`).
     pub fn string(&mut self) -> Result<Option<Cow<'a, str>>, DecodeError> {
         Ok(self.buffer()?.map(text))
     }
-    /// A string where null is an error of its own: the reference fails on those inside the request.
+    /// A string that must not be null, because ZooKeeper fails the request otherwise.
     pub fn required_string(&mut self) -> Result<Cow<'a, str>, DecodeError> {
         let at = self.at;
         self.string()?.ok_or(DecodeError::Null { at })
@@ -89,7 +89,7 @@ impl<'a> Reader<'a> {
         let n = self.count()?.ok_or(DecodeError::Null { at })?;
         self.items(n, |r| r.required_string())
     }
-    /// `n` items; memory grows with what is really there, not with what the count claims.
+    /// Reads `n` items. Memory grows with the input, not with the claimed count.
     pub fn items<T>(
         &mut self,
         n: usize,

@@ -30,8 +30,8 @@ impl<'a> Writer<'a> {
             }
         }
     }
-    /// A string as the reference writes it: UTF-8, but characters beyond the basic plane as two three-byte
-    /// surrogates (it encodes UTF-16 units one by one, `BinaryOutputArchive.stringToByteBuffer`).
+    /// A string as ZooKeeper writes it: UTF-8, but characters beyond the basic plane as two three-byte surrogates (it
+    /// encodes UTF-16 units one by one, `BinaryOutputArchive.stringToByteBuffer`).
     pub fn string(&mut self, v: &str) {
         if v.bytes().all(|b| b < 0xf0) {
             self.buffer(Some(v.as_bytes()));
@@ -114,7 +114,7 @@ impl<'a> Writer<'a> {
     }
 }
 
-/// Lengths are 31 bits on the wire; nothing that long ever gets here, since input is bounded.
+/// Lengths have 31 bits on the wire. Input is bounded, so they always fit.
 fn length(n: usize) -> i32 {
     i32::try_from(n).unwrap_or_else(|_| panic!("{n} bytes or items in one jute field"))
 }

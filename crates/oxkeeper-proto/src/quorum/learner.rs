@@ -10,7 +10,7 @@ pub const LEARNER_PROTOCOL: i32 = 0x1_0000;
 /// How a learner introduces itself. 20 bytes; older servers send less.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct LearnerInfo {
-    /// `None` where the packet had no data: the leader makes up a negative id.
+    /// `None` if the packet had no data. The leader then assigns a negative id.
     pub server: Option<ServerId>,
     pub protocol_version: i32,
     pub config_version: Zxid,
@@ -35,20 +35,20 @@ impl LearnerInfo {
     }
 }
 
-/// Answer to LEADERINFO.
+/// The response to LEADERINFO.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct AckEpoch {
     /// `None` (-1 on the wire): this learner had accepted the epoch before, so it does not vote for it again.
     pub current_epoch: Option<Epoch>,
-    /// The history that the leader may build upon ends here; [`Zxid::NONE`]: there is none, a snapshot is asked for.
+    /// The end of the history that the leader may extend. [`Zxid::NONE`] requests a snapshot.
     pub last_zxid: Zxid,
-    /// Where a snapshot is asked for though there is a history: its end. Eight bytes behind the epoch; the reference reads the
-    /// epoch alone, and does not send them.
+    /// The end of the learner's history, if it requests a snapshot despite having one. These eight bytes follow the
+    /// epoch; ZooKeeper neither reads nor sends them.
     pub kept: Option<Zxid>,
 }
 
 impl AckEpoch {
-    /// The end of the history that the learner has, whether the leader may build upon it or not. `None`: it knows of none.
+    /// The end of the learner's history, whether or not the leader may extend it. `None` if it has none.
     pub fn end_of_history(&self) -> Option<Zxid> {
         if self.last_zxid == Zxid::NONE { self.kept } else { Some(self.last_zxid) }
     }
@@ -97,7 +97,7 @@ impl Forwarded {
     }
 }
 
-/// A learner asks whether a session lives; the leader answers.
+/// A learner's query whether a session is alive, or the leader's response.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Revalidate {
     Ask { session: SessionId, timeout_ms: i32 },
@@ -120,7 +120,7 @@ impl Revalidate {
         }
         out
     }
-    /// Question and answer differ by their length only.
+    /// Query and response differ only in length.
     pub(super) fn read(r: &mut Reader) -> Result<Revalidate, DecodeError> {
         let session = SessionId(r.long()?);
         Ok(if r.remaining().len() >= 4 {

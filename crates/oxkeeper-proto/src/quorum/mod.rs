@@ -1,5 +1,5 @@
-//! Packets between a leader and its learners, back to back without a frame length (reference `QuorumPacket`, inventory
-//! §2.2). [`Packet`] is the typed form; [`read`] cuts one off the front of a stream.
+//! Packets between a leader and its learners, sent without a length prefix (ZooKeeper's `QuorumPacket`). [`Packet`] is
+//! the typed form, and [`read`] decodes the next one from a stream.
 
 mod learner;
 
@@ -10,7 +10,7 @@ use bytes::Bytes;
 use oxkeeper_types::{Epoch, Id, ServerId, Zxid};
 use std::sync::Arc;
 
-/// Text behind the raw snapshot stream of a SNAP (reference `LearnerHandler`).
+/// The text after the raw snapshot stream of a SNAP (ZooKeeper's `LearnerHandler`).
 pub const SNAP_SIGNATURE: &str = "BenWasHere";
 
 /// A packet with its meaning. Epochs travel as zxids whose counter is 0.
@@ -31,8 +31,8 @@ pub enum Packet {
     Commit {
         zxid: Zxid,
     },
-    /// From the leader without sessions; the answer carries what was touched, and echoes the zxid. A leader of the
-    /// reference ends the link on an answer without any, which is not the same as none (`LearnerHandler.run`).
+    /// The leader's has no session list. The response lists the touched sessions and echoes the zxid. A ZooKeeper
+    /// leader closes the link if that list is missing rather than empty (`LearnerHandler.run`).
     Ping {
         zxid: Zxid,
         touched: Option<Vec<SessionTouch>>,
@@ -102,7 +102,7 @@ const fn epoch_zxid(epoch: Epoch) -> Zxid {
 }
 
 impl Packet {
-    /// The name of its type, as the reference writes it.
+    /// The name of its type, as ZooKeeper writes it.
     pub fn name(&self) -> &'static str {
         match self {
             Packet::Request { .. } => "REQUEST",
@@ -146,7 +146,7 @@ impl Packet {
         Some((position, txn))
     }
 
-    /// Appends the packet as it stands in the stream.
+    /// Appends the encoded packet.
     pub fn write(&self, out: &mut Vec<u8>) {
         let mut w = Writer::new(out);
         let mut plain = |kind: i32, zxid: Zxid, data: Option<&[u8]>| write_packet(&mut w, kind, zxid, data);
@@ -205,7 +205,7 @@ fn write_packet(w: &mut Writer, kind: i32, zxid: Zxid, data: Option<&[u8]>) {
     w.int(-1);
 }
 
-/// What stands at the front of a learner stream.
+/// The start of a learner stream.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum PacketRead {
     Whole {
@@ -219,7 +219,7 @@ pub enum PacketRead {
 /// Room for a packet's identities. Only a count precedes them, so without a limit a packet could grow for ever.
 const IDENTITIES_BYTES_MAX: usize = 1 << 20;
 
-/// Cuts one packet off the front of `stream`. `length_max` bounds its data (`jute.maxbuffer` + extrasize).
+/// Decodes the first packet of `stream`. `length_max` bounds its data (`jute.maxbuffer` + extrasize).
 pub fn read(stream: &Bytes, length_max: usize) -> Result<PacketRead, DecodeError> {
     PacketReader::default().read(stream, length_max)
 }
@@ -238,7 +238,7 @@ impl PacketReader {
         let mut r = Reader::new(stream, length_max);
         match self.read_whole(&mut r, stream) {
             Ok(packet) => Ok(PacketRead::Whole { packet, consumed: r.position() }),
-            // Cut short at the end of what is there: wait for more. Inside the data a short record is a fault.
+            // Truncation at the end of the buffer means that more bytes are needed. Inside the data it is an error.
             Err(DecodeError::Truncated { at, .. }) if at == stream.len() => {
                 let max = length_max.saturating_add(IDENTITIES_BYTES_MAX);
                 let too_long = DecodeError::UnreasonableLength { at: 0, length: at as i64, max };

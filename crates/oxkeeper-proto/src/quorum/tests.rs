@@ -55,7 +55,7 @@ fn packets_survive_the_stream() {
     assert_eq!(read(&rest, 1 << 20), Ok(PacketRead::Partial));
 }
 
-/// Type, zxid, data and identities, as `QuorumPacket` of the reference has them.
+/// Type, zxid, data and identities, as `QuorumPacket` of ZooKeeper has them.
 #[test]
 fn packets_have_the_numbers_and_the_data_of_the_reference() {
     let (z, epoch, none) = (0x3_0000_0005_i64.to_be_bytes(), 0x3_0000_0000_i64.to_be_bytes(), (-1_i64).to_be_bytes());
@@ -89,7 +89,7 @@ fn packets_have_the_numbers_and_the_data_of_the_reference() {
         (18, z, Some(number(3))),
         (18, z, Some(number(-1))),
     ];
-    // Those of reconfiguration, and one that only servers of ours send, are no part of this.
+    // Excludes the reconfiguration packets, and one that only Oxkeeper sends.
     let is_other = |packet: &Packet| match packet {
         Packet::CommitAndActivate { .. } | Packet::InformAndActivate { .. } => true,
         Packet::AckEpoch(ack) => ack.kept.is_some(),

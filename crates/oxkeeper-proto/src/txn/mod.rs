@@ -1,18 +1,18 @@
-//! Transactions: what is proposed, logged and replayed. `TxnHeader`, then the record, then an optional digest
-//! (reference `SerializeUtils.deserializeTxn`, inventory §2.7).
+//! Transactions as they are proposed, logged and replayed: a `TxnHeader`, the record and an optional digest
+//! (ZooKeeper's `SerializeUtils.deserializeTxn`).
 
 use crate::jute::{DecodeError, Reader, Writer, read_acl_list};
 use bytes::Bytes;
 use oxkeeper_types::{Acl, OpCode, SessionId, Zxid};
 
-/// The digest algorithm of the reference since 3.6; other versions are not compared.
+/// The digest algorithm of ZooKeeper since 3.6; other versions are not compared.
 pub const DIGEST_VERSION: i32 = 2;
 
-/// 32 bytes in front of every transaction.
+/// The 32 bytes that precede every transaction.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct TxnHeader {
     pub session: SessionId,
-    /// The client's xid; the reference calls it cxid here.
+    /// The client's xid; ZooKeeper calls it cxid here.
     pub cxid: i32,
     pub zxid: Zxid,
     /// Wall clock of the leader in milliseconds since 1970: becomes ctime and mtime.
@@ -82,7 +82,7 @@ pub enum Txn {
 }
 
 impl Txn {
-    /// The type that stands in the header (or in front of the record inside a multi).
+    /// The type in the header, or before the record inside a multi.
     pub fn op(&self) -> OpCode {
         match self {
             Txn::Create { op, .. } | Txn::Delete { op, .. } | Txn::SetData { op, .. } => *op,
@@ -163,7 +163,7 @@ pub struct TxnDigest {
     pub tree_digest: u64,
 }
 
-/// A whole transaction as it stands in a log record or a proposal.
+/// A whole transaction in a log record or a proposal.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct TxnEntry {
     pub header: TxnHeader,
@@ -189,7 +189,7 @@ impl TxnEntry {
         let unknown = DecodeError::Unknown { at, what: "transaction type", value: number as i64 };
         let op = OpCode::from_number(number).ok_or(unknown)?;
         let txn = read_record(op, &mut r, bytes, unknown)?;
-        // A digest that is cut short reads as none, as in the reference.
+        // A truncated digest reads as none, as in ZooKeeper.
         let digest = match (r.int(), r.long()) {
             (Ok(version), Ok(digest)) => Some(TxnDigest { version, tree_digest: digest as u64 }),
             _ => None,
@@ -203,7 +203,7 @@ pub fn is_refusal(bytes: &[u8]) -> bool {
     bytes.get(28..32) == Some(&OpCode::Error.number().to_be_bytes())
 }
 
-/// The list of members that an encoded transaction proposes, where it is a reconfiguration. Nothing where it cannot be read.
+/// The membership that an encoded reconfig transaction proposes. `None` for other or undecodable transactions.
 pub fn proposed_members(bytes: &Bytes) -> Option<String> {
     if bytes.get(28..32) != Some(&OpCode::Reconfig.number().to_be_bytes()) {
         return None;
@@ -265,9 +265,9 @@ fn read_record(op: OpCode, r: &mut Reader, bytes: &Bytes, unknown: DecodeError) 
     })
 }
 
-/// A closeSession record may be absent altogether, with or without a digest behind it: writers before 3.6, and those
-/// with `closeSessionTxn.enabled=false`, leave it out. 12 bytes are a digest and nothing else, since a list of paths
-/// with the digest's version in its count would need more.
+/// A closeSession may have no record, with or without a digest: writers before 3.6, and those with
+/// `closeSessionTxn.enabled=false`, omit it. Exactly 12 bytes are a digest, since a list of paths with the digest's
+/// version as its count would be longer.
 fn read_close_session(r: &mut Reader) -> Result<Option<Vec<String>>, DecodeError> {
     let left = r.remaining();
     let digest_only = left.len() == 12 && left[..4] == DIGEST_VERSION.to_be_bytes();

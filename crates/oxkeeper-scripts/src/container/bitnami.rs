@@ -1,5 +1,5 @@
-//! The variables of Bitnami's ZooKeeper image, and the configuration that its scripts write from them. Must not know files, but for
-//! those that a variable `..._FILE` names.
+//! The variables of Bitnami's ZooKeeper image, and the configuration that its scripts generate from them. It reads no
+//! files except those that a `..._FILE` variable names.
 
 use super::bitnami_auth;
 use super::plan::Plan;
@@ -7,7 +7,7 @@ use super::variables::Variables;
 use oxkeeper_config::read_text;
 use std::io::ErrorKind;
 
-/// Only this image knows them: one that is set to something tells that it is meant.
+/// Only this image has these variables, so a non-empty one selects it.
 const ITS_OWN: &[&str] = &[
     "ALLOW_ANONYMOUS_LOGIN",
     "ALLOW_EMPTY_PASSWORD",
@@ -23,7 +23,7 @@ const ITS_OWN: &[&str] = &[
     "ZOO_TLS_QUORUM_ENABLE",
 ];
 
-/// Keys of the configuration, the variables that they come from, and what stands there if those are not set, or to nothing.
+/// Configuration keys, their variables, and the defaults for unset or empty variables.
 const KEYS: &[(&str, &str, &str)] = &[
     ("tickTime", "ZOO_TICK_TIME", "2000"),
     ("initLimit", "ZOO_INIT_LIMIT", "10"),
@@ -46,14 +46,13 @@ const SWITCHES: &[(&str, &str)] = &[
     ("admin.enableServer", "ZOO_ENABLE_ADMIN_SERVER"),
 ];
 
-/// TLS for clients and between servers: how the variables begin, the one that says whether others have to show a certificate, and how the keys
-/// of the configuration begin.
+/// For client and quorum TLS: the variables' prefix, the variable for client authentication, and the keys' prefix.
 const TLS: [(&str, &str, &str); 2] = [
     ("ZOO_TLS_CLIENT", "ZOO_TLS_CLIENT_AUTH", "ssl."),
     ("ZOO_TLS_QUORUM", "ZOO_TLS_QUORUM_CLIENT_AUTH", "ssl.quorum."),
 ];
 
-/// Of each of the two: ends of keys and of variables, and whether there has to be a value.
+/// For both: the suffixes of keys and variables, and whether a value is required.
 const STORES: [(&str, &str, bool); 6] = [
     ("keyStore.location", "KEYSTORE_FILE", true),
     ("keyStore.type", "KEYSTORE_TYPE", false),
@@ -63,7 +62,7 @@ const STORES: [(&str, &str, bool); 6] = [
     ("trustStore.password", "TRUSTSTORE_PASSWORD", false),
 ];
 
-/// Their values may stand in the file that the variable with `_FILE` behind the name tells of.
+/// Their values may be in the file that the same variable with the suffix `_FILE` names.
 const OTHERS_FROM_FILES: &[&str] = &[
     "ZOO_SERVERS",
     "ZOO_PEER_TYPE",
@@ -85,7 +84,7 @@ pub fn is_meant(variables: &Variables) -> bool {
     ITS_OWN.iter().any(|name| variables.value(name).or(variables.value(&format!("{name}_FILE"))).is_some())
 }
 
-/// `Err` says which variable asks for what cannot be, and what to do.
+/// An error names the unsupported variable and the next step.
 pub fn plan(mut variables: Variables) -> Result<Plan, String> {
     let mut notes = read_files(&mut variables)?;
     refuse(&variables)?;
@@ -156,7 +155,7 @@ fn refuse(variables: &Variables) -> Result<(), String> {
     Ok(())
 }
 
-/// A list divided by blanks, commas or semicolons becomes lines of the configuration. One server alone is no ensemble.
+/// Turns a list separated by blanks, commas or semicolons into configuration lines. A single server is no ensemble.
 fn servers(list: &str, client_port: &str) -> Result<Vec<(String, String)>, String> {
     let entries: Vec<&str> = list.split([' ', '\t', '\n', ',', ';']).filter(|entry| !entry.is_empty()).collect();
     let with_ids = list.contains("::");
@@ -182,7 +181,7 @@ fn servers(list: &str, client_port: &str) -> Result<Vec<(String, String)>, Strin
     Ok(if lines.len() > 1 { lines } else { Vec::new() })
 }
 
-/// Keys and values for the stores, and the switches. The port without TLS stays, as there.
+/// The store settings and TLS switches. As in Bitnami's image, the plaintext port stays open.
 fn tls(variables: &Variables) -> Result<Vec<(String, &str)>, String> {
     let mut entries = Vec::new();
     for (begin, auth, prefix) in TLS {
@@ -221,9 +220,9 @@ fn peer_type(variables: &Variables) -> Result<Option<String>, String> {
     }
 }
 
-/// The command is given what these scripts write into `java.env`, and the level of the log.
+/// Exports what Bitnami's scripts write into `java.env`, and the log level.
 fn exports(variables: &Variables) -> Vec<(&'static str, String)> {
-    // Servers look at the names in each other's certificates only without this mode.
+    // Servers verify the names in each other's certificates only without this mode.
     let fips = if variables.value("ZOO_FIPS_MODE").is_some() && !variables.is_yes("ZOO_FIPS_MODE") {
         " -Dzookeeper.fips-mode=false"
     } else {
@@ -261,7 +260,7 @@ fn read_files(variables: &mut Variables) -> Result<Vec<String>, String> {
     Ok(notes)
 }
 
-/// Lines of a configuration. A key has one: the last word counts, in the place of the first.
+/// Configuration lines. A repeated key keeps its first position and its last value.
 #[derive(Default)]
 struct Entries(Vec<(String, String)>);
 

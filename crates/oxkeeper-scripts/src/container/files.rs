@@ -1,5 +1,5 @@
-//! Writes the files of a container: directories, `zoo.cfg`, `myid`. Must not know which variables they come from, but for two of its
-//! own: where a configuration goes that cannot be written in its place, and how a server gets its number from the host's name.
+//! Writes a container's directories, `zoo.cfg` and `myid`. It reads only two variables itself: the fallback directory
+//! for the configuration, and the offset for deriving the server id from the host name.
 
 use super::plan::Plan;
 use super::program::User;
@@ -11,18 +11,18 @@ use std::io::{self, ErrorKind, Write};
 use std::os::unix::fs::{MetadataExt, lchown, symlink};
 use std::path::{Path, PathBuf};
 
-/// Where the configuration goes if the image may not be written to. The images set it; elsewhere nobody looks there.
+/// The configuration directory to use if the image is read-only. Only the images set it.
 const SPARE_CONF_DIR: &str = "OXKEEPER_SPARE_CONF_DIR";
-/// In memory, and there in every container.
+/// A tmpfs that every container has.
 const SPARE_CONF_DIR_DEFAULT: &str = "/dev/shm/oxkeeper";
-/// With it the number of a server is that at the end of the host's name, and so many more: pods count from 0, servers from 1.
+/// If set, the server id is the number at the end of the host name plus this offset. Pods count from 0, servers from 1.
 const MY_ID_OFFSET: &str = "OXKEEPER_MY_ID_OFFSET";
 
 pub fn spare_dir(variables: &Variables) -> PathBuf {
     variables.path(SPARE_CONF_DIR, SPARE_CONF_DIR_DEFAULT)
 }
 
-/// The directory of the configuration for those who come later, such as `docker exec`: the spare one if only that has a `zoo.cfg`.
+/// The configuration directory for later commands, such as `docker exec`: the spare one if only that has a `zoo.cfg`.
 pub fn conf_dir_in_use(conf_dir: &Path) -> PathBuf {
     let spare = std::env::var_os(SPARE_CONF_DIR).map(PathBuf::from);
     let spare = spare.filter(|spare| !conf_dir.join("zoo.cfg").exists() && spare.join("zoo.cfg").is_file());
@@ -42,8 +42,8 @@ pub fn make_directories(directories: &[PathBuf]) -> Result<(), String> {
     })
 }
 
-/// Makes the directories, and makes all in them the user's. What is already is left alone, so that it works without the right to
-/// change owners, too.
+/// Creates the directories and gives their contents to the user. Files that the user already owns are skipped, so that
+/// this works without the right to change owners.
 pub fn hand_over(directories: &[PathBuf], user: &User) -> Result<(), String> {
     make_directories(directories)?;
     let mut open = directories.to_vec();
@@ -71,8 +71,8 @@ pub fn hand_over(directories: &[PathBuf], user: &User) -> Result<(), String> {
     Ok(())
 }
 
-/// Writes `zoo.cfg` where there is none, and the lines that have to be in it. Answers with its directory: another one if it cannot be
-/// written in its own.
+/// Writes `zoo.cfg` if it is missing, and adds the required lines. Returns its directory, which is the spare one if the
+/// usual one is read-only.
 pub fn write_configuration(plan: &Plan, spare: &Path) -> Result<PathBuf, String> {
     let path = plan.conf_dir.join("zoo.cfg");
     let existing = path.is_file().then(|| decode(&std::fs::read(&path)?)).transpose();
@@ -133,7 +133,7 @@ fn fill_spare(spare: &Path, conf_dir: &Path, zoo_cfg: &[u8]) -> io::Result<()> {
     create(&spare.join("zoo.cfg"), zoo_cfg)
 }
 
-/// The text with this line in the place of another one with its key, or at the end.
+/// The text with this line replacing one with the same key, or appended.
 fn with_line(text: String, (key, value): &(&str, String)) -> String {
     let line = format!("{key}={value}");
     let is_key = |line: &str| line.split_once('=').is_some_and(|(known, _)| known.trim() == *key);
@@ -144,7 +144,7 @@ fn with_line(text: String, (key, value): &(&str, String)) -> String {
     format!("{text}{end}{line}\n")
 }
 
-/// Writes `myid` where there is none.
+/// Writes `myid` if it is missing.
 pub fn write_my_id(plan: &Plan, variables: &Variables) -> Result<(), String> {
     let path = plan.data_dir.join("myid");
     let unlisted = |error| format!("{}: cannot list the data directory: {error}", plan.data_dir.display());
@@ -171,7 +171,7 @@ pub fn from_host_name(name: &str, offset: &str) -> Result<String, String> {
     })
 }
 
-/// Nothing but what file systems put there, or an interrupted first start.
+/// Ignores what file systems create, and the remains of an interrupted first start.
 pub fn is_empty(dir: &Path) -> io::Result<bool> {
     let entries = std::fs::read_dir(dir)?.collect::<io::Result<Vec<_>>>()?;
     Ok(entries
@@ -180,7 +180,7 @@ pub fn is_empty(dir: &Path) -> io::Result<bool> {
         .all(|name| name == "lost+found" || name == ".snapshot" || name == super::root_acl::MARKER))
 }
 
-/// The reference's log settings make this file at every start. Nobody needs it to be there, so a failure is none.
+/// ZooKeeper's logging configuration creates this file at every start. It is not required, so a failure is ignored.
 pub fn touch_audit_log(log_dir: &Path) {
     let _ = OpenOptions::new().create(true).append(true).open(log_dir.join("zookeeper_audit.log"));
 }

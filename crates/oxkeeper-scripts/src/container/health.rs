@@ -1,5 +1,5 @@
-//! `oxkeeper healthcheck`: is the server of this container alive, is it ready? Asks by four-letter words, and finds the port as
-//! `zkServer.sh status` does. Must not know how a server works.
+//! `oxkeeper healthcheck`: liveness and readiness of the container's server. It uses four-letter words, and finds the
+//! port as `zkServer.sh status` does.
 
 use crate::client_port::{self, ClientPort};
 use crate::environment::Environment;
@@ -15,13 +15,13 @@ use std::time::{Duration, Instant};
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Question {
-    /// Does it answer at all? A server without a quorum does: a restart would not help it.
+    /// The server responds. One without a quorum counts, because a restart would not help it.
     Live,
-    /// Does it serve clients? Only as a member of a quorum, or alone.
+    /// The server serves clients, as a member of a quorum or standalone.
     Ready,
 }
 
-/// Words that tell what a server is, in the order in which they are likely to be allowed.
+/// The words that report a server's mode, starting with the most likely to be allowed.
 const WORDS: &[&str] = &["srvr", "mntr", "stat", "isro"];
 const NOT_ALLOWED: &str = "is not executed because it is not in the whitelist";
 const FOR_PROBES: &str = "the server must trust the CA of its own certificate, or have a loopback-only clientPort \
@@ -29,7 +29,7 @@ const FOR_PROBES: &str = "the server must trust the CA of its own certificate, o
 const TURNED_AWAY: &str = "the server closed the connection at once, as it does at maxCnxns or maxClientCnxns";
 const NOT_SERVING: &str = "not currently serving requests";
 
-/// `config` is the path of a zoo.cfg; without one it is that of the surroundings, as for `zkServer.sh`.
+/// `config` is the path of a zoo.cfg. By default it is found from the environment, as in `zkServer.sh`.
 pub fn run(question: Question, config: Option<PathBuf>, patience: Duration) -> ExitCode {
     let (environment, config) = match locate(config) {
         Ok(found) => found,
@@ -91,7 +91,7 @@ fn report(healthy: Result<String, String>) -> ExitCode {
     }
 }
 
-/// `healthcheck.sh` of Bitnami's image, which asks whether the server is alive.
+/// Bitnami's `healthcheck.sh`, a liveness check.
 pub fn run_script(_words: Vec<String>) -> ExitCode {
     let seconds = Environment::new(Vec::new()).value("ZOO_HC_TIMEOUT").and_then(|text| {
         text.parse().inspect_err(|_| note(&format!("ZOO_HC_TIMEOUT={text} is ignored: expected whole seconds"))).ok()
@@ -105,7 +105,7 @@ fn ask(question: Question, port: &ClientPort, tls: &Tls, patience: Duration) -> 
         let left = patience.saturating_sub(started.elapsed());
         four_letter::ask(&port.host, port.port, tls, word, left)
     };
-    // It does not take the certificate that it was shown.
+    // The server has rejected our certificate.
     let is_refusal = |error: &io::Error| tls.is_some() && error.kind() == ErrorKind::InvalidData;
     if question == Question::Live {
         // Whether `ruok` is allowed does not matter: a refusal is a sign of life.
@@ -142,7 +142,7 @@ fn is_turned_away(answer: &io::Result<String>) -> bool {
         .map_or_else(|error| matches!(error.kind(), BrokenPipe | ConnectionReset | UnexpectedEof), String::is_empty)
 }
 
-/// What the answer to one of the words tells: the mode of a server that serves, or why it does not. `None`: nothing.
+/// Parses a response: the mode of a serving server, or why it does not serve. `None` if it shows neither.
 fn state(answer: &str) -> Option<Result<&str, String>> {
     if answer.contains(NOT_ALLOWED) {
         return None;

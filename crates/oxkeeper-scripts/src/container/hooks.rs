@@ -1,4 +1,4 @@
-//! `/docker-entrypoint.d`: what an image's user wants to happen before the configuration is written. Must not know what that is.
+//! Runs the user's hooks in `/docker-entrypoint.d` before the configuration is written.
 
 use super::variables::Variables;
 use crate::environment::Environment;
@@ -8,8 +8,8 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode};
 
-/// Runs them in the order of their names: `*.envsh` sets variables for all that follows, `*.sh` is a program. `Err`: one has failed,
-/// and has been told of.
+/// Runs them in name order: `*.envsh` is sourced for its variables, and `*.sh` is executed. A failure has already been
+/// reported.
 pub fn run(dir: &Path, environment: &mut Environment, variables: &mut Variables) -> Result<(), ExitCode> {
     let listed = std::fs::read_dir(dir).and_then(|entries| entries.map(|entry| Ok(entry?.path())).collect());
     let mut paths: Vec<PathBuf> = match listed {

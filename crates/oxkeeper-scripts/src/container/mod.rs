@@ -1,7 +1,7 @@
-//! The entry point of container images: `docker-entrypoint.sh` of the official ZooKeeper image, and `/entrypoint.sh` and `/run.sh` of
-//! Bitnami's. It writes what the variables ask for, and gives its place to the command. Must not know how a server works.
+//! The entry point of container images: `docker-entrypoint.sh` of the official ZooKeeper image, and `/entrypoint.sh`
+//! and `/run.sh` of Bitnami's. It writes the files that the variables describe, and then executes the command.
 //!
-//! `--root DIR` as the first words puts DIR before every path, so that it can be tried without a container.
+//! A leading `--root DIR` prefixes every path with DIR, for testing without a container.
 
 mod bitnami;
 mod bitnami_auth;
@@ -32,8 +32,8 @@ use variables::Variables;
 /// The default command of both images.
 const SERVER: [&str; 2] = ["zkServer.sh", "start-foreground"];
 
-/// Prepares the container and becomes the command. Variables that only Bitnami's image knows make it that image's entry point;
-/// `own_names` are those that this binary answers to, for an image without links.
+/// Prepares the container and executes the command. Variables specific to Bitnami's image select its behaviour.
+/// `own_names` are this binary's other names, for an image without links.
 pub fn run(words: Vec<String>, own_names: &[&str]) -> ExitCode {
     enter(words, own_names, false)
 }
@@ -43,7 +43,7 @@ pub fn run_bitnami(words: Vec<String>, own_names: &[&str]) -> ExitCode {
     enter(words, own_names, true)
 }
 
-/// `/run.sh` of Bitnami's image: a server, whose user is never root.
+/// Bitnami's `/run.sh`: starts a server, never as root.
 pub fn run_server(words: Vec<String>, own_names: &[&str]) -> ExitCode {
     let words = SERVER.iter().map(|word| (*word).to_owned()).chain(words).collect();
     let user = program::is_root().then(|| User::of_image(&Variables::of_process(Path::new(""))));
@@ -74,7 +74,7 @@ fn enter(mut words: Vec<String>, own_names: &[&str], is_bitnami: bool) -> ExitCo
     }
     let mut environment = Environment::new(words.clone());
     if is_server && program::is_root() {
-        // As in the official image: everything else happens as the user that serves, in a second turn.
+        // As in the official image, re-execute as the server's user for everything else.
         let user = User::of_image(&variables);
         let owned = plan(&variables, is_bitnami).and_then(|plan| files::hand_over(&plan.directories, &user));
         return match owned {
@@ -110,7 +110,7 @@ fn plan(variables: &Variables, is_bitnami: bool) -> Result<Plan, String> {
     }
 }
 
-/// Writes the files. Answers with the variables that the command needs to find them.
+/// Writes the files, and returns the variables with which the command finds them.
 fn prepare(variables: &Variables, is_bitnami: bool, is_server: bool) -> Result<Vec<(&'static str, String)>, String> {
     let mut plan = plan(variables, is_bitnami)?;
     plan.notes.iter().for_each(|line| note(line));
@@ -130,7 +130,7 @@ fn prepare(variables: &Variables, is_bitnami: bool, is_server: bool) -> Result<V
     if is_server {
         files::touch_audit_log(&plan.log_dir);
     }
-    // Another configuration that somebody has put there and named counts.
+    // A configuration that the user has supplied and named takes precedence.
     let named = variables.value("ZOOCFGDIR").map(|dir| variables.below_root(dir));
     let named = named.filter(|dir| dir.join("zoo.cfg").is_file() && !files::is_same(dir, &plan.conf_dir));
     let uses_other_file = named.is_some() || variables.value("ZOOCFG").is_some_and(|name| name != "zoo.cfg");
@@ -151,5 +151,5 @@ fn prepare(variables: &Variables, is_bitnami: bool, is_server: bool) -> Result<V
     Ok(exports)
 }
 
-/// What a shell leaves with if there is no such command.
+/// A shell's exit status for a missing command.
 const NO_COMMAND: u8 = 127;

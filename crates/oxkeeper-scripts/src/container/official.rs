@@ -1,10 +1,9 @@
-//! The variables of the official ZooKeeper image, and the `zoo.cfg` that its entry point writes from them, line by line. Must not
-//! know files.
+//! The variables of the official ZooKeeper image, and the exact `zoo.cfg` that its entry point generates from them.
 
 use super::plan::Plan;
 use super::variables::Variables;
 
-/// Keys in the order of the file, the variables that they come from, and what stands there if nobody sets them.
+/// Keys in file order, their variables and their defaults.
 const KEYS: &[(&str, &str, &str)] = &[
     ("tickTime", "ZOO_TICK_TIME", "2000"),
     ("initLimit", "ZOO_INIT_LIMIT", "5"),
@@ -16,7 +15,7 @@ const KEYS: &[(&str, &str, &str)] = &[
     ("admin.enableServer", "ZOO_ADMINSERVER_ENABLED", "true"),
 ];
 
-/// No `clientPort` is ever written: it stands behind the semicolon.
+/// `clientPort` is never written, because the port follows the semicolon.
 const ALONE: &str = "server.1=localhost:2888:3888;2181";
 
 pub fn plan(variables: &Variables) -> Plan {
@@ -44,7 +43,7 @@ pub fn plan(variables: &Variables) -> Plan {
     }
 }
 
-/// A list without quotes in a shell script: a blank in a value is where the next line begins.
+/// The image's script expands the list unquoted, so each blank starts a new line.
 fn words(list: &str) -> impl Iterator<Item = String> {
     list.split([' ', '\t', '\n']).filter(|word| !word.is_empty()).map(str::to_owned)
 }

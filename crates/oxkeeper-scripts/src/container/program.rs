@@ -1,5 +1,4 @@
-//! The command of a container: found, given its surroundings and its user, and put in the place of this process. Must not know what
-//! it does.
+//! Finds a container's command, sets its environment and user, and executes it in place of this process.
 
 use super::NO_COMMAND;
 use super::variables::Variables;
@@ -10,7 +9,7 @@ use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::{Command, ExitCode};
 
-/// Who serves in a container that was started as root.
+/// The server's user in a container that was started as root.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct User {
     pub id: u32,
@@ -23,7 +22,7 @@ pub fn is_root() -> bool {
 }
 
 impl User {
-    /// `zookeeper` of the image, which has the number 1000 where nothing else is said.
+    /// The image's `zookeeper` user, with uid 1000 by default.
     pub fn of_image(variables: &Variables) -> User {
         let users = std::fs::read_to_string(variables.below_root("/etc/passwd")).unwrap_or_default();
         let parse = |line: &str| {
@@ -43,7 +42,7 @@ impl User {
     }
 }
 
-/// This program once more, with the same words, as another user.
+/// Re-executes this program with the same arguments as another user.
 pub fn again(words: Vec<String>, user: User) -> ExitCode {
     let called = std::env::args().next().unwrap_or_default();
     let failed = crate::own_binary().map(|program| {
@@ -58,9 +57,9 @@ pub fn again(words: Vec<String>, user: User) -> ExitCode {
 
 pub struct Program<'a> {
     pub words: Vec<String>,
-    /// What this binary is called, too.
+    /// This binary's other names.
     pub own_names: &'a [&'a str],
-    /// Such a name is not searched for: there is no image.
+    /// Outside an image, such a name is not searched for in PATH.
     pub own_first: bool,
     pub user: Option<User>,
     pub environment: Environment,

@@ -1,5 +1,4 @@
-//! The variables that a container is started with, and the directory that stands before every path (`--root`). Must not know what
-//! a variable means.
+//! A container's environment variables, and the prefix of every path (`--root`).
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -17,12 +16,12 @@ impl Variables {
         Variables { values, root: root.to_owned() }
     }
 
-    /// `None` where it is not set, or to nothing.
+    /// `None` if it is unset or empty.
     pub fn value(&self, name: &str) -> Option<&str> {
         self.values.get(name).map(String::as_str).filter(|value| !value.is_empty())
     }
 
-    /// Set to nothing it is nothing, as for a script that prints it.
+    /// An empty value stays empty, as in a script that prints it.
     pub fn or<'a>(&'a self, name: &str, default: &'a str) -> &'a str {
         self.values.get(name).map_or(default, String::as_str)
     }
@@ -35,17 +34,17 @@ impl Variables {
         self.values.insert(name.to_owned(), value);
     }
 
-    /// Names and values of those whose names begin so, in their order.
+    /// The names and values with this prefix, in order.
     pub fn with_prefix<'a>(&'a self, prefix: &'a str) -> impl Iterator<Item = (&'a str, &'a str)> {
         self.values.iter().filter_map(move |(name, value)| Some((name.strip_prefix(prefix)?, value.as_str())))
     }
 
-    /// The path that a variable names, or this one.
+    /// The path that a variable names, or the default.
     pub fn path(&self, name: &str, default: &str) -> PathBuf {
         self.below_root(self.value(name).unwrap_or(default))
     }
 
-    /// Where a path of the image is.
+    /// Prefixes a path of the image with the root.
     pub fn below_root(&self, path: &str) -> PathBuf {
         if self.root.as_os_str().is_empty() { path.into() } else { self.root.join(path.trim_start_matches('/')) }
     }

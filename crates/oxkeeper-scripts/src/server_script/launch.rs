@@ -1,4 +1,4 @@
-//! How the scripts call the server: its command line, and what it is given. Must not know whether anybody waits for it.
+//! The server's command line and environment, as the scripts build them.
 
 use crate::environment::Environment;
 use crate::say;
@@ -21,12 +21,12 @@ pub fn server(environment: &Environment, config: &str, with_log_file: bool) -> s
 
 const LOG_FILE: &str = "zookeeper.log.file";
 
-/// What the server is told of its log.
+/// The server's logging properties.
 fn properties(environment: &Environment) -> Vec<(&'static str, String)> {
     let file = environment.value("ZOO_LOG_FILE").unwrap_or_else(|| format!("{}.log", stem(environment)));
     // The audit log goes to the directory, too.
     let mut properties = vec![("zookeeper.log.dir", environment.text("ZOO_LOG_DIR")), (LOG_FILE, file)];
-    // A variable of the scripts before 3.8; files of the environment still set it.
+    // A variable of the scripts before 3.8, which environment files still set.
     properties.extend(
         environment.value("ZOO_LOG4J_PROP").map(|level_and_targets| ("zookeeper.root.logger", level_and_targets)),
     );
@@ -42,7 +42,7 @@ fn flag_properties(environment: &Environment) -> BTreeMap<String, String> {
     jvm::properties(jvm::SERVER, &[], &variable).unwrap_or_default()
 }
 
-/// What the server says on its outputs goes here when nobody waits for it.
+/// Receives the output of a server that runs in the background.
 pub fn out_file(environment: &Environment) -> PathBuf {
     PathBuf::from(environment.text("ZOO_LOG_DIR")).join(format!("{}.out", stem(environment)))
 }

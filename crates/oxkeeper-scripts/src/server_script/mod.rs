@@ -1,7 +1,7 @@
-//! `zkServer.sh`: what is said and looked at before any of its commands, and which module does what.
+//! `zkServer.sh`: the output and checks common to its commands, and their dispatch.
 //!
-//! Lines and exit codes are those of the reference's script, with two exceptions: a wrong command and a missing configuration
-//! leave with 1.
+//! Output and exit status match ZooKeeper's script, except that an unknown command and a missing configuration exit
+//! with status 1.
 
 mod launch;
 mod pid_file;
@@ -17,7 +17,7 @@ use pid_file::PidFile;
 use std::path::Path;
 use std::process::ExitCode;
 
-/// What every command that deals with a server knows.
+/// The context of every command that deals with a server.
 struct Script {
     environment: Environment,
     /// Path of the configuration.
@@ -45,7 +45,7 @@ fn command(environment: Environment) -> ExitCode {
         "restart" => restart(&environment),
         "print-cmd" => launch::print_command(&environment, &config),
         "print-classpath" => {
-            // What the reference's has without any jar.
+            // ZooKeeper's output without the jars.
             say(&format!("CLASSPATH={}:{}\n", environment.text("ZOOCFGDIR"), environment.text("CLASSPATH")));
             ExitCode::SUCCESS
         }
@@ -79,7 +79,7 @@ fn greet(environment: &Environment) {
     }
 }
 
-/// Runs a command that needs the configuration, and refuses where the reference's script does: directories that must be there.
+/// Runs a command that needs the configuration. Like ZooKeeper's script, it fails if required directories are missing.
 fn with_config(environment: Environment, config: String, command: impl FnOnce(Script) -> ExitCode) -> ExitCode {
     let zoo_cfg = match ZooCfg::read(Path::new(&config)) {
         Ok(zoo_cfg) => zoo_cfg,
@@ -96,7 +96,7 @@ fn with_config(environment: Environment, config: String, command: impl FnOnce(Sc
     command(Script { environment, config, zoo_cfg })
 }
 
-/// Each half says what it says alone, as in the reference, which forgets `--config` on the way.
+/// Prints the output of `stop` and then of `start`, as ZooKeeper's script does. That one loses `--config` on the way.
 fn restart(environment: &Environment) -> ExitCode {
     let again = |action: &str| {
         let words = environment.words.iter().skip(1).cloned();
@@ -108,7 +108,7 @@ fn restart(environment: &Environment) -> ExitCode {
 }
 
 impl Script {
-    /// The file with the process of the server. `Err` says what to do.
+    /// The server's PID file. An error includes the next step.
     fn pid_file(&self) -> Result<PidFile, String> {
         let path = match self.environment.value("ZOOPIDFILE") {
             Some(path) => path.into(),

@@ -1,4 +1,4 @@
-//! The file that holds the process of a server, and whether that process is there. Must not know what is done with it.
+//! A server's PID file, and whether its process is running.
 
 use rustix::process::{Pid, Signal, kill_process, test_kill_process};
 use std::fs::{File, OpenOptions, read, read_to_string};
@@ -22,13 +22,13 @@ impl PidFile {
         Pid::from_raw(number).map(Process)
     }
 
-    /// The server that it names, if that is running. After the machine or the container was started again the number may be
-    /// another program's.
+    /// The server that it names, if that is running. After a reboot or a container restart, the PID may belong to
+    /// another program.
     pub fn server(&self) -> Option<Process> {
         self.process().filter(|process| process.is_running() && process.may_be_server())
     }
 
-    /// Opens it for writing, with its directory, so that a server is not started whose number cannot be kept.
+    /// Creates the file and its directory first, so that no server starts whose PID cannot be recorded.
     pub fn open(&self) -> io::Result<File> {
         if let Some(dir) = self.path.parent() {
             std::fs::create_dir_all(dir)?;
@@ -36,7 +36,7 @@ impl PidFile {
         OpenOptions::new().create(true).write(true).truncate(false).open(&self.path)
     }
 
-    /// Without a line feed, as the reference's script writes it.
+    /// Without a line feed, as ZooKeeper's script writes it.
     pub fn write(mut file: File, process: u32) -> io::Result<()> {
         file.set_len(0)?;
         file.write_all(process.to_string().as_bytes())
@@ -51,7 +51,7 @@ impl Process {
         self.0.as_raw_nonzero().get()
     }
 
-    /// One that has ended counts as gone, also if nobody has asked for its exit code yet.
+    /// A zombie does not count as running.
     pub fn is_running(self) -> bool {
         let has_ended = || {
             let Ok(stat) = read_to_string(format!("/proc/{}/stat", self.number())) else {
@@ -60,11 +60,11 @@ impl Process {
             // The name, in parentheses, may hold anything.
             stat.rsplit_once(") ").is_some_and(|(_, state)| state.starts_with(['Z', 'X']))
         };
-        // Refused is the signal to a process of somebody else.
+        // Signalling another user's process fails with a permission error.
         !matches!(test_kill_process(self.0), Err(rustix::io::Errno::SRCH)) && !has_ended()
     }
 
-    /// Whether it is one of our servers, or the reference's. Yes, where the system does not tell.
+    /// Whether it is an Oxkeeper or ZooKeeper server. True if the system does not show that.
     pub fn may_be_server(self) -> bool {
         let own = crate::own_binary().unwrap_or_default();
         let Ok(bytes) = read(format!("/proc/{}/cmdline", self.number())) else {
@@ -83,7 +83,7 @@ impl Process {
         output.status.success().then(|| String::from_utf8_lossy(&output.stdout).trim().to_owned())
     }
 
-    /// Asks it to end in order.
+    /// Requests a clean shutdown.
     pub fn end(self) -> io::Result<()> {
         Ok(kill_process(self.0, Signal::TERM)?)
     }

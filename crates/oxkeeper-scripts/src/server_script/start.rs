@@ -10,10 +10,10 @@ use std::path::Path;
 use std::process::{Child, Command, ExitCode, Stdio};
 use std::time::{Duration, Instant};
 
-/// A server that is still there after this has started. What is wrong with its configuration ends it much sooner.
+/// A server that still runs after this time has started. A configuration error ends it much sooner.
 const PROBATION: Duration = Duration::from_secs(1);
 
-/// What the script says of a failed start, and why.
+/// The script's message for a failed start, and the cause.
 type Failure = (&'static str, String);
 
 pub fn start(script: Script) -> ExitCode {
@@ -53,14 +53,14 @@ fn start_server(script: &Script, pid_file: &PidFile) -> Result<(), Failure> {
     let mut server =
         spawn(script, out).map_err(|error| ("SERVER DID NOT START", format!("cannot launch the server: {error}")))?;
     if let Err(error) = PidFile::write(opened, server.id()) {
-        // Nobody could stop it later.
+        // Without a PID file it could not be stopped later.
         let _ = server.kill().and_then(|()| server.wait());
         return Err(pid_failure(error));
     }
     let end = Instant::now() + PROBATION;
     while Instant::now() < end {
         if let Ok(Some(status)) = server.try_wait() {
-            // It names nobody now.
+            // The PID is stale.
             let _ = std::fs::remove_file(&pid_file.path);
             let reason = last_words(&out_path);
             return Err(("FAILED TO START", format!("the server exited ({status}); {}: {reason}", out_path.display())));
@@ -70,7 +70,7 @@ fn start_server(script: &Script, pid_file: &PidFile) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Emptied, as the reference's script does; what comes is appended, so that others may cut it.
+/// Truncates the file, as ZooKeeper's script does. Output is appended, so that log rotation can truncate it too.
 fn open_out(path: &Path) -> io::Result<File> {
     if let Some(dir) = path.parent() {
         std::fs::create_dir_all(dir)?;
@@ -80,7 +80,7 @@ fn open_out(path: &Path) -> io::Result<File> {
     Ok(file)
 }
 
-/// The server as a process that lives on when the terminal and this script are gone.
+/// Starts the server as a process that outlives the terminal and this script.
 #[allow(unsafe_code)]
 fn spawn(script: &Script, out: File) -> io::Result<Child> {
     let mut command = launch::server(&script.environment, &script.config, true)?;
@@ -106,8 +106,8 @@ fn last_words(out: &Path) -> String {
     line.unwrap_or("no output").trim().to_owned()
 }
 
-/// The server takes the place of the script, unless ZOO_NOEXEC is set. Its log goes to standard output, as the reference's does,
-/// and to a file only if ZOO_LOG_FILE names one: whoever waits for it reads it there.
+/// Executes the server in place of the script, unless ZOO_NOEXEC is set. As in ZooKeeper, it logs to standard output,
+/// and to a file only if ZOO_LOG_FILE names one.
 pub fn start_foreground(script: Script) -> ExitCode {
     let with_file = script.environment.value("ZOO_LOG_FILE").is_some();
     let command = launch::server(&script.environment, &script.config, with_file).and_then(|mut command| {

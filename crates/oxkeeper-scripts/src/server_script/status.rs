@@ -1,4 +1,4 @@
-//! `zkServer.sh status`: asks the server of the configuration for its role.
+//! `zkServer.sh status`: queries the configured server for its role.
 
 use super::Script;
 use crate::client_port::{self, ClientPort};

@@ -6,10 +6,10 @@ use std::io::ErrorKind;
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
-/// How long a server may take to end in order.
+/// How long a clean shutdown may take.
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// Waits until the server has ended, so that another one can take its place; the reference waits a second and hopes.
+/// Waits until the server has exited, so that another can start. ZooKeeper's script only sleeps for a second.
 pub fn stop(script: Script) -> ExitCode {
     let pid_file = match script.pid_file() {
         Ok(pid_file) => pid_file,

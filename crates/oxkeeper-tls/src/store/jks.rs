@@ -1,7 +1,7 @@
-//! Java's own stores (`sun.security.provider.JavaKeyStore`), for which there is no kept library.
+//! JKS stores (`sun.security.provider.JavaKeyStore`), for which there is no maintained crate.
 //!
-//! Big-endian: magic, version 1 or 2, a count, entries, and a SHA-1 of password, a fixed text and all before. Keys are hidden by an exclusive
-//! or with a chain of SHA-1 sums, which protects nothing by today's measure.
+//! The format is big-endian: magic, version 1 or 2, a count, the entries, and a SHA-1 of the password, a fixed text and
+//! all preceding bytes. Keys are XORed with a chain of SHA-1 hashes, which is no real protection today.
 
 use super::{Entries, Identity};
 use rustls::pki_types::{CertificateDer, PrivatePkcs8KeyDer};
@@ -10,10 +10,10 @@ use x509_parser::asn1_rs::{FromDer, OctetString};
 use x509_parser::x509::AlgorithmIdentifier;
 
 const MAGIC: [u8; 4] = [0xfe, 0xed, 0xfe, 0xed];
-/// Stands between password and content under the checksum.
+/// Hashed between the password and the content.
 const WHITENER: &[u8] = b"Mighty Aphrodite";
 const SUM_BYTES: usize = 20;
-/// The way that keys are hidden.
+/// The OID of the key protection algorithm.
 const KEY_PROTECTOR: &str = "1.3.6.1.4.1.42.2.17.1.1";
 const PRIVATE_KEY: u32 = 1;
 const TRUSTED_CERTIFICATE: u32 = 2;
@@ -62,7 +62,7 @@ pub fn read(bytes: &[u8], password: &str) -> Result<Entries, String> {
     Ok(entries)
 }
 
-/// The key, or `None` where the password is another one.
+/// The decrypted key, or `None` if the password is wrong.
 fn show(hidden: &[u8], password: &[u8]) -> Option<Vec<u8>> {
     let (_, sequence) = x509_parser::asn1_rs::Sequence::from_der(hidden).ok()?;
     let (rest, algorithm) = AlgorithmIdentifier::from_der(&sequence.content).ok()?;
@@ -81,7 +81,7 @@ fn show(hidden: &[u8], password: &[u8]) -> Option<Vec<u8>> {
     (Sha1::new().chain_update(password).chain_update(&key).finalize()[..] == sum[..]).then_some(key)
 }
 
-/// What is still to be read.
+/// The remaining input.
 struct Bytes<'a>(&'a [u8]);
 
 impl<'a> Bytes<'a> {
@@ -93,12 +93,12 @@ impl<'a> Bytes<'a> {
     fn number(&mut self) -> Option<u32> {
         Some(u32::from_be_bytes(self.take(4)?.try_into().expect("4 bytes")))
     }
-    /// With its length before it, in two bytes.
+    /// Bytes with a two-byte length prefix.
     fn short(&mut self) -> Option<&'a [u8]> {
         let length = u16::from_be_bytes(self.take(2)?.try_into().expect("2 bytes"));
         self.take(length.into())
     }
-    /// With its length before it, in four bytes.
+    /// Bytes with a four-byte length prefix.
     fn long(&mut self) -> Option<&'a [u8]> {
         let length = self.number()?;
         self.take(length as usize)

@@ -12,14 +12,14 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use std::io;
 use std::path::{Path, PathBuf};
 
-/// What a side shows of itself: its certificate, those of its issuers behind it, and the key of the first.
+/// A certificate chain, leaf first, and the leaf's private key.
 #[derive(Debug)]
 pub struct Identity {
     pub chain: Vec<CertificateDer<'static>>,
     pub key: PrivateKeyDer<'static>,
 }
 
-/// Why a store cannot be used. The text says what to do.
+/// Why a store cannot be used. The message includes the next step.
 #[derive(Debug, thiserror::Error)]
 pub enum StoreError {
     #[error("cannot read {}: {error}", path.display())]
@@ -34,13 +34,13 @@ pub enum StoreError {
     Content { path: PathBuf, why: String },
 }
 
-/// What stands in a store.
+/// The contents of a store.
 #[derive(Default)]
 pub(crate) struct Entries {
     identities: Vec<Identity>,
     /// The alias of a key that the store's password does not decrypt.
     locked_key: Option<String>,
-    /// Certificates that stand for themselves.
+    /// Trusted certificate entries.
     trusted: Vec<CertificateDer<'static>>,
 }
 
@@ -62,7 +62,7 @@ pub(crate) fn identities(file: &StoreFile) -> Result<Vec<Identity>, StoreError> 
     Err(StoreError::Content { path: file.path.clone(), why })
 }
 
-/// Reads all certificates that the store says are to be trusted.
+/// Reads the store's trusted certificates.
 pub fn trusted(file: &StoreFile) -> Result<Vec<CertificateDer<'static>>, StoreError> {
     let found = read(file, &file.trust_files(), |bytes, _| pem::trusted(bytes))?;
     if found.trusted.is_empty() {
@@ -83,19 +83,19 @@ fn read(
     let kind = if is_whole { file.kind.or_else(|| StoreKind::of_file(&path)) } else { Some(StoreKind::Pem) };
     let kind = kind.ok_or_else(|| StoreError::Unknown { path: path.clone() })?;
     let password = password(file)?;
-    // Of PEM files any number may stand one behind the other.
+    // PEM files can be concatenated.
     let bytes = files.iter().map(|path| read_file(path)).collect::<Result<Vec<_>, _>>()?.join(&b'\n');
     let read = match kind {
         StoreKind::Pem => pem(&bytes, password.reveal()),
         StoreKind::Bcfks => bcfks::read(&bytes, password.reveal()).map_err(|error| error.to_string()),
-        // Java takes either for the other.
+        // Java accepts either format for both types.
         _ if jks::is_jks(&bytes) => jks::read(&bytes, password.reveal()),
         _ => pkcs12::read(&bytes, password.reveal()),
     };
     read.map_err(|why| StoreError::Content { path, why })
 }
 
-/// The password, without the end of the line that an editor puts behind it.
+/// The password, without a trailing line ending.
 fn password(file: &StoreFile) -> Result<Password, StoreError> {
     let Some(path) = &file.password_path else { return Ok(file.password.clone()) };
     let bytes = read_file(path)?;

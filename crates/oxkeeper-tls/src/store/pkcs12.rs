@@ -5,8 +5,8 @@ use p12_keystore::error::Error;
 use p12_keystore::{KeyStore, KeyStoreEntry, Pkcs12ImportPolicy};
 use rustls::pki_types::{CertificateDer, PrivatePkcs8KeyDer};
 
-/// Which certificates are trusted the store itself says, as with Java: those that stand beside a key, or that `openssl` has put there
-/// without `-jdktrust`, are not.
+/// As in Java, the store marks which certificates are trusted. Those in a key's chain are not, nor those that `openssl`
+/// added without `-jdktrust`.
 pub fn read(bytes: &[u8], password: &str) -> Result<Entries, String> {
     super::check_scrypt_memory(bytes)?;
     let store = KeyStore::from_pkcs12(bytes, password, Pkcs12ImportPolicy::Strict).map_err(|error| match error {

@@ -1,4 +1,4 @@
-//! Both ends of a connection, by certificates that are made here.
+//! Tests both ends of a connection, with generated certificates.
 
 use super::*;
 use crate::options::{ClientAuth, Options, StoreFile};
@@ -8,7 +8,7 @@ use std::thread;
 
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// An issuer, and a directory for the stores of those whom it knows.
+/// A CA, and a directory for the stores of its certificates.
 struct Issuer {
     own: CertifiedIssuer<'static, KeyPair>,
     dir: tempfile::TempDir,
@@ -24,7 +24,7 @@ impl Issuer {
         std::fs::write(dir.path().join("ca.pem"), own.pem()).unwrap();
         Issuer { own, dir }
     }
-    /// Options of somebody with a certificate for these hosts.
+    /// Options with a certificate for these hosts.
     fn member(&self, name: &str, hosts: &[&str]) -> Options {
         let mut params = CertificateParams::new(hosts.iter().map(ToString::to_string).collect::<Vec<_>>()).unwrap();
         params.distinguished_name.push(DnType::CommonName, name);
@@ -49,7 +49,7 @@ fn sockets() -> (TcpStream, TcpStream) {
     (client, listener.accept().unwrap().0)
 }
 
-/// A client and a server that wait for each other; at most `PATIENCE`.
+/// A connected client and server, whose operations time out after `PATIENCE`.
 fn streams(client: &Arc<Context>, server: &Arc<Context>) -> (Stream, Stream) {
     let (dialled, accepted) = sockets();
     let pair = (
@@ -93,7 +93,7 @@ fn bytes_arrive_as_they_were_sent_in_both_directions_at_once() {
     assert_eq!((&server).read(&mut [0; 8]).unwrap(), 0, "the end");
 }
 
-/// Whoever is believed as itself has a key, and could sign a certificate in any name with it.
+/// The holder of a pinned certificate has a key, and could sign a certificate for any name with it.
 #[test]
 fn a_certificate_that_is_no_issuer_makes_no_other_believed() {
     let issuer = Issuer::new("signs");
@@ -126,7 +126,7 @@ fn a_certificate_that_is_no_issuer_makes_no_other_believed() {
     }
 }
 
-/// As the server's own threads do it: nobody waits, and what was not taken is offered again.
+/// As in the server's I/O threads: writes do not block, and unwritten bytes are offered again.
 #[test]
 fn what_the_socket_does_not_take_is_offered_again_and_arrives_once() {
     let issuer = Issuer::new("again");
@@ -209,13 +209,13 @@ fn small_reads_take_one_record_in_pieces() {
     });
 }
 
-/// Does the handshake of both, and answers how each has ended.
+/// Performs a handshake, and returns each side's result.
 fn handshake(client: Options, server: Options) -> [Result<(), String>; 2] {
     let (client, server) = streams(&context(client), &context(server));
     thread::scope(|scope| {
         let finish = |stream: Stream| {
             let done = stream.finish_handshake(PATIENCE);
-            // With TLS 1.3 a client hears of its refusal only afterwards.
+            // With TLS 1.3, a client learns of its rejection only after the handshake.
             let done = done.and_then(|()| stream.shutdown(Shutdown::Write));
             done.and_then(|()| (&stream).read(&mut [0]).map(|_| ())).map_err(|error| error.to_string())
         };

@@ -7,7 +7,7 @@ use oxkeeper_proto::txn::{DIGEST_VERSION, Txn, TxnDigest, TxnEntry, TxnHeader};
 use oxkeeper_types::acl::open_acl;
 use oxkeeper_types::*;
 
-/// A tree with the transactions numbered as they come, by session 7.
+/// A tree that numbers its transactions consecutively, all by session 7.
 struct Story {
     tree: Tree,
     zxid: i64,
@@ -200,7 +200,7 @@ fn quota_usage_follows_without_touching_the_stat() {
     assert_eq!((quota.prefix.as_str(), limits.count(), limits.bytes_hard_limit()), ("/a", 2, 100));
     assert_eq!((usage.count(), limits.count_hard_limit(), limits.bytes()), (2, 9, -1));
     assert_eq!(story.tree.quota_for("/ab"), None);
-    // What a client has spoiled says nothing, which is -1, and is counted on.
+    // Malformed statistics read as -1, and counting continues from there.
     story.set_data(stats, "spoiled", 1);
     story.create("/a/d", Some(b"1234567"));
     assert_eq!(story.text(stats), "count=0,bytes=6");

@@ -1,4 +1,5 @@
-//! Images: exact at the freeze whatever happens meanwhile, readable in any pieces; fuzzy snapshots of the reference converge.
+//! Images: exact at the freeze whatever happens meanwhile, readable in any pieces; fuzzy snapshots of ZooKeeper
+//! converge.
 
 use super::model::{Model, options};
 use super::random::{Op, history, step};
@@ -11,7 +12,7 @@ use std::collections::BTreeMap;
 
 fn load_in_pieces(bytes: &[u8], piece: usize) -> Loaded {
     let mut loader = ImageLoader::new(options());
-    // Bytes behind the end mark belong to somebody else.
+    // Bytes after the end mark are not consumed.
     let with_trailer = [bytes, b"trailer"].concat();
     let mut taken = 0;
     for piece in with_trailer.chunks(piece) {
@@ -71,7 +72,7 @@ fn events() -> impl Strategy<Value = Vec<Event>> {
     })
 }
 
-/// Serializes as the reference does: depth first, each node with the children that it has when its turn comes, while the
+/// Serializes as ZooKeeper does: depth first, each node with the children that it has when its turn comes, while the
 /// transactions go on (`moments` says how many pass before each node).
 fn fuzzy_snapshot(states: &[Model], moments: &[usize]) -> Vec<u8> {
     let (mut out, mut moments) = (Vec::new(), moments.iter().cycle());
@@ -174,7 +175,7 @@ proptest! {
         let start = start.min(ops.len());
         let snapshot = fuzzy_snapshot(&states[start..], &moments);
         let mut loaded = load_in_pieces(&snapshot, 100).tree;
-        // The reference starts at the snapshot's zxid + 1; starting earlier must not hurt, nor a second time.
+        // ZooKeeper starts at the snapshot's zxid + 1; starting earlier must not hurt, nor a second time.
         for entry in &entries[start.saturating_sub(earlier)..] {
             loaded.replay(entry);
         }

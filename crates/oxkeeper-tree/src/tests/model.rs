@@ -1,4 +1,5 @@
-//! The dumb twin: a sorted map from path to node, written from the rules alone, with everything recomputed on demand.
+//! A simple model of the tree: a sorted map from path to node, written from the rules alone, with everything recomputed
+//! on demand.
 
 use crate::*;
 use oxkeeper_proto::jute::Writer;

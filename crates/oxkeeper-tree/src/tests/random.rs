@@ -103,7 +103,7 @@ fn prepare(model: &Model, op: &Op, raw: bool) -> Txn {
             if path.ends_with("_stats") && !model.children(parent_of(path)).contains(&"zookeeper_limits".to_owned()) {
                 return error(ErrorCode::NoNode);
             }
-            // The twin counts quotas after a whole transaction, which a session's end must not take apart.
+            // The model counts quotas after a whole transaction, so a session's end must not delete parts of one.
             let kind = if is_quota { &1 } else { kind };
             let parent_cversion = parent.map_or(1, |p| p.stat.cversion + 1);
             let (path, data, acl) = (path.clone(), data.clone().map(Bytes::from), acl_list(*acl));
@@ -121,7 +121,7 @@ fn prepare(model: &Model, op: &Op, raw: bool) -> Txn {
         Op::Delete(path) => match model.nodes.get(path) {
             None => error(ErrorCode::NoNode),
             Some(_) if !model.children(path).is_empty() => error(ErrorCode::NotEmpty),
-            // Statistics without limits stand still, which the twin does not know.
+            // Statistics without limits are not updated, which the model does not implement.
             Some(_) if path.ends_with("_limits") && model.children(parent_of(path)).len() > 1 => {
                 error(ErrorCode::NoAuth)
             }
@@ -231,7 +231,7 @@ pub fn step(tree: &mut Tree, model: &mut Model, session: i64, op: &Op, n: i64, r
 proptest! {
     #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::default() })]
 
-    /// `raw` histories also hold what prep would refuse, as a fuzzy snapshot makes of valid ones.
+    /// `raw` histories also include what prep would refuse, as valid ones do over a fuzzy snapshot.
     #[test]
     fn any_history_leaves_the_tree_as_its_twin(ops in history(true, 60), raw in any::<bool>()) {
         let (mut tree, mut model) = (Tree::new(options()), Model::new());

@@ -1,6 +1,6 @@
-//! One `server.N` line: addresses, role, client address; parsed and written as the reference's `QuorumServer` does.
+//! One `server.N` line: addresses, role, client address; parsed and written as ZooKeeper's `QuorumServer` does.
 //!
-//! Owns the syntax of the line. Must not resolve names: a host is a name as given, or an address in the reference's spelling.
+//! Names are not resolved: a host is a name as given, or an address in Java's format.
 
 use crate::address::host_text;
 use std::fmt;
@@ -55,7 +55,7 @@ impl HostPort {
     pub fn is_any(&self) -> bool {
         self.host == HostPort::ANY || self.host == "0:0:0:0:0:0:0:0"
     }
-    /// Whether only this machine is meant.
+    /// Whether it is a loopback host.
     pub fn is_loopback(&self) -> bool {
         let is_own = |ip: IpAddr| ip.is_loopback();
         self.host == "localhost" || self.host.parse().is_ok_and(is_own)
@@ -80,7 +80,7 @@ pub struct MemberAddress {
     pub host: String,
     /// Where learners dial the leader.
     pub quorum_port: u16,
-    /// Where servers dial each other to elect.
+    /// The port for leader election.
     pub election_port: u16,
 }
 
@@ -142,7 +142,7 @@ impl fmt::Display for MemberError {
 impl std::error::Error for MemberError {}
 
 impl Member {
-    /// Reads the right-hand side of a `server.N` line (reference `QuorumServer.initializeWithAddressString`).
+    /// Reads the right-hand side of a `server.N` line (ZooKeeper's `QuorumServer.initializeWithAddressString`).
     pub fn parse(id: ServerId, text: &str, rules: MemberRules) -> Result<Member, MemberError> {
         let mut parts = text.trim().split(';').map(str::trim);
         let servers = parts.next().unwrap_or_default();
@@ -177,7 +177,7 @@ impl Member {
     }
 }
 
-/// `host:quorum:election[|…]:role[;client][;secure client]`, the role always said.
+/// `host:quorum:election[|…]:role[;client][;secure client]`. The role is always written.
 impl fmt::Display for Member {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         for (at, address) in self.addresses.iter().enumerate() {
@@ -226,7 +226,7 @@ fn member_address(text: &str) -> Result<(MemberAddress, Option<Role>), MemberErr
     Ok((address, role))
 }
 
-/// Splits at colons, except inside the brackets of an IPv6 address (reference `ConfigUtils.getHostAndPort`).
+/// Splits at colons, except inside the brackets of an IPv6 address (ZooKeeper's `ConfigUtils.getHostAndPort`).
 fn host_and_rest(text: &str) -> Result<Vec<&str>, MemberError> {
     let Some(inner) = text.strip_prefix('[') else {
         return Ok(text.split(':').collect());
@@ -269,7 +269,7 @@ fn normal_host(host: &str) -> Result<String, MemberError> {
     Ok(bare.to_string())
 }
 
-/// Brackets around what has colons in it.
+/// Puts brackets around a host that contains colons.
 struct Bracketed<'a>(&'a str);
 
 impl fmt::Display for Bracketed<'_> {

@@ -1,8 +1,8 @@
-//! The order in which the reference's hash maps give back server numbers.
+//! The order in which ZooKeeper's hash maps iterate over server ids.
 //!
-//! Owns only that order. It shows in `/zookeeper/config`: `HashMap<Long, …>` filled from `Properties`. Up to 15 the numbers
-//! come out ascending; above that they wrap, and numbers that share a bucket keep the order in which the properties,
-//! themselves a hash map of strings, gave them. Servers of both kinds in one ensemble must hold the same bytes.
+//! That order shows in `/zookeeper/config`, which is written from a `HashMap<Long, …>` filled from `Properties`. Ids up
+//! to 15 are ascending. Higher ones wrap, and ids that share a bucket keep the order of the properties, themselves a
+//! hash map of strings. All members of a mixed ensemble must hold the same bytes.
 
 /// `HashMap`'s first table; it doubles when more than three quarters full.
 const TABLE_MIN: usize = 16;

@@ -1,4 +1,4 @@
-//! The text form against what the reference 3.9.5 prints for the same lines (captured from its `QuorumMaj` and
+//! The text form against what ZooKeeper 3.9.5 prints for the same lines (captured from its `QuorumMaj` and
 //! `QuorumHierarchical`), and the errors of lines that are no members.
 
 use super::*;
