@@ -1,5 +1,6 @@
-//! A server that sends anything to a client: garbage, frames cut anywhere, answers out of order and to nothing that was asked, in every
-//! state of the session. The client may end the connection; it answers each request once, and what it sends is whole.
+//! A server that sends anything to a client, in every session state: garbage, split frames, and responses that are out
+//! of order or unsolicited. The client may close the connection, but completes each request once and sends only whole
+//! frames.
 #![no_main]
 
 use arbitrary::Arbitrary;
@@ -39,12 +40,12 @@ enum Number {
 #[derive(Arbitrary, Debug)]
 struct Story<'a> {
     has_sasl: bool,
-    /// Bytes that reach the client at once, at most.
+    /// The most bytes that reach the client at once.
     piece: u8,
     acts: Vec<Act<'a>>,
 }
 
-/// Takes any challenge, a few times.
+/// Accepts any challenge, a few times.
 struct Patient(u8);
 
 impl Sasl for Patient {
@@ -65,7 +66,7 @@ type Read = Box<dyn Fn(&call::Reply)>;
 
 fn read<T: 'static>(call: Call<T>) -> (call::Request, Read) {
     let reader: ReplyReader<T> = call.reader();
-    // What is wrong with an answer is an error like any other.
+    // A malformed response is an ordinary error.
     (call.request, Box::new(move |reply| drop(reader.read(reply, "fuzz:1"))))
 }
 

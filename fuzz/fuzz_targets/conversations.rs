@@ -1,5 +1,5 @@
-//! Whole conversations with a member of an ensemble, as its leader, as its followers and at the election port, by peers that keep to
-//! the protocol and peers that do not: none of them ends it.
+//! Whole conversations with an ensemble member, as its leader, as its followers and on the election port. Neither
+//! correct nor misbehaving peers may crash it.
 #![no_main]
 
 #[path = "../../crates/oxkeeper-replica/tests/conversation/mod.rs"]

@@ -1,5 +1,5 @@
-//! Any bytes as a log file: reading ends with a verdict and never panics; what is read is written with the same bytes; a
-//! tail is cut once; what the recovery takes, the reader for learners takes too.
+//! Any bytes as a log file. Reading never panics, records round-trip, a tail is truncated only once, and the reader for
+//! learners accepts whatever recovery accepts.
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;
@@ -12,8 +12,8 @@ use oxkeeper_types::Zxid;
 use std::path::Path;
 use std::sync::Arc;
 
-/// Records with right checksums, zxids in order, then bytes as they come: chance alone makes no record. The first byte
-/// says how many.
+/// Records with valid checksums and ordered zxids, then raw bytes, since random input never forms a record. The first
+/// byte is their number.
 fn log_of(data: &[u8]) -> Vec<u8> {
     let mut file = format::header().to_vec();
     let (records, mut rest) = data.split_first().map_or((0, data), |(n, rest)| (i64::from(n % 8), rest));
@@ -61,7 +61,7 @@ fuzz_target!(|data: &[u8]| {
         assert!(accepted && !cut && second == records, "the second replay differs");
         let mut reader = LogReader::open(Arc::new(disk), &dirs.logs, Zxid::ZERO).expect("opens");
         for record in &records {
-            // Recovery lets a log begin with any zxid above 0; from there on both want every one.
+            // Recovery lets a log begin with any zxid above 0. After that, both readers require consecutive ones.
             assert_eq!(reader.read_next().expect("read before").as_ref(), Some(record));
         }
     }

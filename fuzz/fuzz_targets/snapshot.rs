@@ -1,5 +1,5 @@
-//! Any bytes as a snapshot file, packed or not, and any bytes as a body with right seals around it: loading ends with a tree
-//! or an error; a tree that loads is written and loaded again, and is the same.
+//! Any bytes as a snapshot file, compressed or not, and as a body with valid seals. Loading returns a tree or an error,
+//! and a loaded tree round-trips.
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;
@@ -15,7 +15,7 @@ use std::sync::Arc;
 
 const PACKINGS: [Compression; 3] = [Compression::None, Compression::Gzip, Compression::Snappy];
 
-/// Header, body and seals: chance alone finds no checksum.
+/// Adds the header and seals, since random input never has a valid checksum.
 fn sealed(body: &[u8]) -> Vec<u8> {
     let mut file = format::header().to_vec();
     file.extend_from_slice(body);

@@ -1,5 +1,5 @@
-//! Project tasks. `cargo xtask tidy` checks the rules of the code base; it runs in the tests. `cargo xtask mutants` puts bugs into a copy
-//! of the product and has the simulator look for them.
+//! Project tasks. `cargo xtask tidy` checks the rules of the code base, and runs in the tests. `cargo xtask mutants`
+//! injects bugs into a copy of the product, which the simulator must find.
 
 mod compat;
 mod layers;

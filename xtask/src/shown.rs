@@ -1,5 +1,5 @@
-//! What a row of `tests/compat` may name as the thing that shows it: a test function, a check of a suite under `tests/`, a
-//! step of the oracle, or a stage of the ensembles. A word that merely stands in a file is none of these.
+//! The evidence that a row of `tests/compat` may name: a test function, a check of a suite under `tests/`, a step of
+//! the differential test, or a stage of the ensemble tests. A word that merely occurs in a file is none of these.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -7,12 +7,13 @@ use std::path::Path;
 
 use crate::tidy;
 
-/// The prefix of what the oracle shows: `oracle::Create` is a request of that kind, drawn at random, on the reference and on us.
+/// The prefix for the differential test: `oracle::Create` is a random request of that kind, sent to ZooKeeper and
+/// Oxkeeper.
 pub const ORACLE: &str = "oracle";
 const ORACLE_SOURCES: &str = "crates/oxkeeper-compat/src";
 
-/// What ensembles of real servers go through, and the rules that the histories of their clients are judged by: functions of
-/// these files that fail the run.
+/// The stages of the ensemble tests and the checks on their client histories: functions in these files that can fail
+/// the run.
 const STAGES: &[(&str, &[&str])] = &[
     ("ensemble/faults.rs", &["run_faults"]),
     ("ensemble/load.rs", &["agree"]),
@@ -38,7 +39,7 @@ const STAGES: &[(&str, &[&str])] = &[
     ),
 ];
 
-/// Why `file::name` is nothing that shows anything; `None` where it is.
+/// Why `file::name` is no evidence, or `None` if it is.
 pub fn fault(root: &Path, file: &str, name: &str) -> Option<String> {
     if file == ORACLE {
         return (!steps(root).contains(name)).then(|| format!("the oracle has no step '{name}'"));
@@ -81,7 +82,8 @@ fn is_stage(file: &str, text: &str, name: &str) -> bool {
     })
 }
 
-/// The names of a suite's checks: the classes of ZooKeeper's tests that run, the sections of a transcript, and what stands first in a table of checks or a call of `check`.
+/// The names of a suite's checks: ZooKeeper's test classes, the sections of a transcript, and the first item in a table
+/// of checks or a call of `check`.
 fn checks(text: &str) -> BTreeSet<&str> {
     let openings = ["@check(\"", "check(\"", "checks.put(\"", "{\"", "(\""];
     let mut names = BTreeSet::new();
@@ -101,8 +103,8 @@ fn checks(text: &str) -> BTreeSet<&str> {
     names
 }
 
-/// The steps of the oracle: the kinds of requests it draws, the steps of a program, the departures, the four-letter words, and
-/// the ping on every connection behind each step.
+/// The steps of the differential test: request kinds, program steps, known differences, four-letter words, and the ping
+/// after each step.
 fn steps(root: &Path) -> BTreeSet<String> {
     let mut steps = BTreeSet::from(["barrier".to_owned()]);
     for file in tidy::rust_files(&root.join(ORACLE_SOURCES)) {
@@ -118,7 +120,7 @@ fn steps(root: &Path) -> BTreeSet<String> {
     steps
 }
 
-/// What stands between a line and the next one that closes it.
+/// The text between a line and the next one that closes it.
 fn body<'a>(text: &'a str, opening: &str) -> &'a str {
     let Some((_, rest)) = text.split_once(opening) else { return "" };
     rest.split("\n}").next().and_then(|rest| rest.split("\n];").next()).unwrap_or_default()

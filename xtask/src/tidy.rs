@@ -1,11 +1,11 @@
-//! Rules of the code: which crate may know which, module docs, file length, calls that pure crates must not make.
+//! Code rules: dependencies between crates, module docs, file length, and calls that pure crates must not make.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 
-/// Lines of a file, tests apart, before it has to say why it is longer.
+/// The limit on a file's lines, excluding tests, unless it gives a reason.
 const FILE_LINES_MAX: usize = 620;
-/// What a longer file says in its first comment.
+/// The marker of that reason, in the file's first comment.
 const LONG_FILE_EXCUSE: &str = "Longer than most:";
 
 /// Crate to the workspace crates it may depend on (tests and benches included). An edge not listed is a finding.
@@ -63,7 +63,7 @@ const EDGES: &[(&str, &[&str])] = &[
 /// Crates that hold no clock, socket, file, thread, async, lock or randomness.
 const PURE: &[&str] = &["oxkeeper-types", "oxkeeper-proto", "oxkeeper-tree", "oxkeeper-zab", "oxkeeper-replica"];
 
-/// Pure parts of crates that are not: the beginnings of their files' names.
+/// The file name prefixes of pure modules in other crates.
 const PURE_PARTS: &[&str] = &[
     "crates/oxkeeper-client/src/core/",
     "crates/oxkeeper-recipes/src/core/",
@@ -71,7 +71,7 @@ const PURE_PARTS: &[&str] = &[
     "crates/oxkeeper-server/src/client/protocol/",
 ];
 
-/// What must not stand in a pure crate outside of tests, and where it belongs instead.
+/// What pure crates must not use outside tests, and where it belongs instead.
 const BANNED_IN_PURE: &[(&str, &str)] = &[
     ("std::fs", "files belong to oxkeeper-storage"),
     ("std::net::Tcp", "sockets belong to oxkeeper-server"),
@@ -89,7 +89,7 @@ const BANNED_IN_PURE: &[(&str, &str)] = &[
     ("tokio", "the core is driven by step"),
 ];
 
-/// What must not stand in the server outside of tests: whatever waits, tells the time or reaches others, but for the machine's own.
+/// What the server must not use outside tests: waiting, clocks and I/O that bypass `oxkeeper-machine`.
 const BANNED_IN_SERVER: &[&str] = &[
     "std::thread::spawn",
     "std::thread::sleep",
@@ -129,7 +129,7 @@ pub fn crate_dirs(root: &Path) -> Vec<PathBuf> {
     dirs
 }
 
-/// Every Rust file below `dir`, build output apart.
+/// Every Rust file below `dir`, excluding build output.
 pub fn rust_files(dir: &Path) -> Vec<PathBuf> {
     let mut files = Vec::new();
     let mut open = vec![dir.to_path_buf()];

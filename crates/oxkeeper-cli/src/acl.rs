@@ -1,9 +1,9 @@
-//! ACLs as people type them: `scheme:id:perms`, several parted by commas (reference `AclParser`).
+//! Parses ACLs: comma-separated `scheme:id:perms` entries (ZooKeeper's `AclParser`).
 
 use crate::printer::Printer;
 use oxkeeper_client::{Acl, Id, Perms};
 
-/// What is no entry is said to be none and left out, as is a letter that is no permission: what is left may be refused by the server.
+/// Reports and skips invalid entries and unknown permission letters. The server may reject what remains.
 pub fn parse(text: &str, printer: &Printer) -> Vec<Acl> {
     let mut entries = Vec::new();
     for entry in text.trim_end_matches(',').split(',') {

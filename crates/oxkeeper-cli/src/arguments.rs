@@ -11,7 +11,7 @@ pub struct CommandOption {
     pub has_value: bool,
     /// For usage and help.
     pub about: &'static str,
-    /// The reference does not have it, and its usage does not name it.
+    /// ZooKeeper lacks this option, so the compatible usage omits it.
     pub is_ours: bool,
 }
 
@@ -22,16 +22,16 @@ impl CommandOption {
     pub const fn value(name: &'static str, about: &'static str) -> CommandOption {
         CommandOption { name, has_value: true, about, is_ours: false }
     }
-    /// Of a command of the reference, which does not have it.
+    /// Marks an option that Oxkeeper adds to a ZooKeeper command.
     pub const fn ours(self) -> CommandOption {
         CommandOption { is_ours: true, ..self }
     }
 }
 
-/// Which words a command takes for options.
+/// The options that a command accepts.
 #[derive(Clone, Copy, Debug)]
 pub enum Takes {
-    /// None: every word is one, whatever it begins with.
+    /// None: every word is an argument, even with a leading hyphen.
     Words,
     Options(&'static [CommandOption]),
     /// At most one of them.
@@ -49,10 +49,10 @@ impl Takes {
     }
 }
 
-/// What stands behind the name of a command.
+/// A command's parsed arguments.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Arguments {
-    /// The words that are no options.
+    /// The positional arguments.
     words: Vec<String>,
     /// In the order given.
     options: Vec<(&'static str, Option<String>)>,
@@ -75,7 +75,7 @@ impl Arguments {
         Ok(Arguments { words: parsed.words, options })
     }
 
-    /// How many words that are no options.
+    /// The number of positional arguments.
     pub fn len(&self) -> usize {
         self.words.len()
     }
@@ -89,20 +89,20 @@ impl Arguments {
     pub fn value(&self, option: &str) -> Option<&str> {
         self.options.iter().find(|(name, _)| *name == option)?.1.as_deref()
     }
-    /// Keeps `max` words; answers with the first of the others.
+    /// Keeps `max` arguments, and returns the first of the others.
     pub fn leave_out(&mut self, max: usize) -> Option<String> {
         let first = self.words.get(max).cloned();
         self.words.truncate(max);
         first
     }
-    /// The word at this place was a flag all along: old spellings.
+    /// Treats the argument at this position as a flag, for deprecated syntax.
     pub fn turn_into_flag(&mut self, at: usize, option: &'static str) {
         self.words.remove(at);
         self.options.push((option, None));
     }
 }
 
-/// The name of the exception stands in front, as scripts know it.
+/// The message starts with the exception's name, which scripts look for.
 fn refused(exception: &str, text: String) -> Failure {
     Failure::new(format!("org.apache.commons.cli.{exception}Exception: {text}"))
 }

@@ -7,21 +7,21 @@ use oxkeeper_config::nearest_among;
 use std::future::Future;
 use std::pin::Pin;
 
-/// Columns of the reference's tables of options.
+/// The width of ZooKeeper's option tables.
 const TABLE_COLUMNS: usize = 74;
 
 pub type Running<'a> = Pin<Box<dyn Future<Output = Outcome> + 'a>>;
 type Run = for<'a> fn(&'a mut Shell, Arguments, Table) -> Running<'a>;
 
-/// Whose command it is.
+/// Whether ZooKeeper has the command.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Origin {
-    /// Usage for unknown commands names these, and scripts know them.
+    /// ZooKeeper's commands, which the usage lists and scripts rely on.
     Reference,
     Ours,
 }
 
-/// What there must be before it runs.
+/// A command's precondition.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Needs {
     Nothing,
@@ -32,11 +32,10 @@ pub enum Needs {
 /// One command.
 pub struct Command {
     pub name: &'static str,
-    /// What stands behind the name in its usage, exactly as the reference prints it.
+    /// The usage after the name, exactly as ZooKeeper prints it.
     pub usage: &'static str,
     pub takes: Takes,
-    /// How many words it takes beside the options, at least and at most. With fewer, usage is the answer; more are left out with a
-    /// warning.
+    /// The minimum and maximum number of positional arguments. Fewer print the usage; more are ignored with a warning.
     pub words: (usize, usize),
     /// Usage lists the options below itself.
     pub lists_options: bool,
@@ -71,15 +70,15 @@ impl Command {
         Command { origin: Origin::Ours, ..Command::zkcli(name, run) }
     }
 
-    /// Why it was not run, and how it is called.
+    /// Adds the usage to the reason why it was not run.
     pub fn misused(&self, failure: Failure) -> Failure {
-        // The reference names a class in front of its reasons.
+        // ZooKeeper prefixes its reasons with a class name.
         let why = failure.message.rsplit_once("Exception: ").map_or(failure.message.as_str(), |(_, why)| why);
         let (name, usage) = (self.name, self.usage);
         Failure { message: format!("{name}: {why}; expected '{name} {usage}', see 'help {name}'"), ..failure }
     }
 
-    /// How it is called, as the reference says it.
+    /// The usage, as ZooKeeper prints it.
     pub fn usage(&self) -> String {
         let mut usage = format!("{} {}", self.name, self.usage);
         if self.lists_options {

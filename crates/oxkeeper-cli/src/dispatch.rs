@@ -8,7 +8,7 @@ use crate::shell::Shell;
 use crate::{signals, terminal};
 use oxkeeper_client::SessionState;
 
-/// Runs what was typed, keeps it, and remembers its exit code. Nothing happens for a line without words.
+/// Runs a line, adds it to the history and records its exit status. An empty line is ignored.
 pub async fn execute(shell: &mut Shell, table: Table, line: &str) {
     let words = shell.split(line);
     if words.is_empty() {
@@ -18,7 +18,7 @@ pub async fn execute(shell: &mut Shell, table: Table, line: &str) {
     execute_words(shell, table, &words).await;
 }
 
-/// Runs a command that is taken apart already; says why it failed.
+/// Runs a command that is already split into words, and prints any failure.
 pub async fn execute_words(shell: &mut Shell, table: Table, words: &[String]) {
     shell.printer.begin_answer();
     let outcome = run(shell, table, words).await;
@@ -28,7 +28,7 @@ pub async fn execute_words(shell: &mut Shell, table: Table, words: &[String]) {
         Ok(()) if shell.is_leaving => shell.exit_code,
         Ok(()) => 0,
         Err(failure) => {
-            // A program that was run has said itself why it failed.
+            // A program that was run has reported its own failure.
             if !failure.message.is_empty() {
                 shell.printer.err(&terminal::escaped(&failure.message));
             }

@@ -1,20 +1,20 @@
-//! Why a command has failed: one line and an exit code. The texts of the server's errors are the reference's (`CliWrapperException`).
+//! A command's failure: one line and an exit status. Server errors use ZooKeeper's texts (`CliWrapperException`).
 
 use oxkeeper_client::{Client, ClientError, ErrorCode};
 use oxkeeper_types::path::{self, PathError};
 use rustix::process::Signal;
 use std::fmt;
 
-/// Of a command that failed, unless it says another.
+/// The default for a failed command.
 const EXIT_FAILURE: u8 = 1;
-/// Of a start that cannot be.
+/// For invalid start options.
 pub const EXIT_USAGE: u8 = 2;
 /// The answer was printed, but is incomplete.
 pub const EXIT_PARTIAL: u8 = 3;
-/// Of a command that nobody knows.
+/// For an unknown command.
 pub const EXIT_NOT_FOUND: u8 = 127;
 
-/// What goes to standard error, and what the shell leaves with if nothing follows.
+/// A message for standard error, and the shell's exit status if no command follows.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Failure {
     pub message: String,
@@ -38,12 +38,12 @@ impl Failure {
         Failure { message: format!("{}; {consequence}", self.message), ..self }
     }
 
-    /// Of options that cannot be obeyed.
+    /// For invalid options.
     pub fn usage(message: String) -> Failure {
         Failure { message, exit_code: EXIT_USAGE }
     }
 
-    /// What a request for `path`, as the user knows it, was answered with.
+    /// The error of a request for `path`, which is the user's form of the path.
     pub fn of(error: ClientError, path: &str) -> Failure {
         Failure::new(match &error {
             ClientError::Server { code, .. } | ClientError::Refused { code, .. } => of_code(*code, path),
@@ -83,10 +83,10 @@ impl fmt::Display for Failure {
     }
 }
 
-/// A failure that names the path which the error is about, as this client's user knows it.
+/// A failure that names the error's path, relative to this client's chroot.
 pub fn failed(client: &Client, error: ClientError) -> Failure {
     if let ClientError::Unreachable { .. } = error {
-        // There may be two ensembles: it says which.
+        // The message names the servers, since two ensembles may be involved.
         return Failure::new(error.to_string());
     }
     let path = match &error {
@@ -126,13 +126,13 @@ fn of_code(number: i32, path: &str) -> String {
     format!("{said}{path}")
 }
 
-/// As the reference's exceptions begin; `path` may be empty.
+/// The start of ZooKeeper's exception message; `path` may be empty.
 pub fn keeper_error(code: ErrorCode, path: &str) -> String {
     let for_path = if path.is_empty() { String::new() } else { format!(" for {path}") };
     format!("KeeperErrorCode = {}{for_path}", code.text())
 }
 
-/// Checks a path before anything is sent, with the reference's texts (`PathUtils`).
+/// Checks a path before anything is sent, with ZooKeeper's texts (`PathUtils`).
 pub fn check_path(path: &str, sequential: bool) -> Outcome {
     path::validate(path, sequential).map_err(|error| Failure::new(path_text(path, error)))
 }

@@ -1,4 +1,4 @@
-//! Files that commands read and write: whole or not at all, byte for byte; `-` is standard input or output.
+//! The files that commands read and write, atomically and byte for byte. `-` is standard input or output.
 
 use crate::failure::{Failure, Outcome};
 use crate::shell::Shell;
@@ -29,10 +29,10 @@ fn shown(file: &str) -> &str {
     if file == "-" { "standard input" } else { file }
 }
 
-/// A file that gets its name when all is written, or standard output.
+/// A file that is renamed into place once it is complete, or standard output.
 pub struct Target {
     out: File,
-    /// The name it has meanwhile, and the one it is to have.
+    /// Its temporary and final names.
     names: Option<(PathBuf, PathBuf)>,
 }
 
@@ -81,13 +81,13 @@ impl Target {
 impl Drop for Target {
     fn drop(&mut self) {
         if let Some((part, _)) = &self.names {
-            // Given up: half a file would be taken for a whole one.
+            // The write was abandoned, and a partial file would be taken for a complete one.
             let _ = fs::remove_file(part);
         }
     }
 }
 
-/// All of it in one go.
+/// Writes a whole file.
 pub fn write(shell: &Shell, file: &str, write: impl FnOnce(&mut (dyn Write + Send)) -> io::Result<()>) -> Outcome {
     let mut target = Target::open(shell, file)?;
     write(target.out()).map_err(|error| unwritable(file, error))?;

@@ -51,7 +51,7 @@ use printer::Printer;
 use shell::Shell;
 use std::process::ExitCode;
 
-/// Runs the shell with the words behind its name: options, and perhaps one command.
+/// Runs the shell with its arguments: options, and optionally one command.
 pub fn run(words: Vec<String>) -> ExitCode {
     start(words, false)
 }
@@ -113,7 +113,7 @@ fn start(words: Vec<String>, is_zkcli: bool) -> ExitCode {
         Ok(properties) => properties,
         Err(failure) => return report(failure).into(),
     };
-    // The session lives on a thread of its own, so that events are told and pings leave while a prompt waits on this one.
+    // The session runs on its own thread, so that events and pings continue while this one waits at a prompt.
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build();
     let runtime = match runtime {
         Ok(runtime) => runtime,
@@ -124,7 +124,7 @@ fn start(words: Vec<String>, is_zkcli: bool) -> ExitCode {
     };
     let code =
         runtime.block_on(Shell::start(options, properties, runtime.handle().clone())).map_or_else(report, repl::run);
-    // A session that lives on does so without a last word to the server.
+    // A session that is left open is not closed on the server.
     runtime.shutdown_background();
     ExitCode::from(code)
 }

@@ -1,4 +1,4 @@
-//! The words behind the program's name: options of the start, and perhaps one command with its own words.
+//! The shell's command line: start options, and optionally one command with its arguments.
 
 use crate::output::Output;
 use crate::{job, terminal};
@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::Duration;
 
-/// Where a server is looked for, unless said.
+/// The default server.
 const SERVER: &str = "localhost:2181";
 const TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -73,7 +73,7 @@ pub struct StartOptions {
     pub quiet: bool,
     /// The shell was started as `zkCli.sh`.
     pub is_zkcli: bool,
-    /// To be run alone; empty for a shell that reads lines.
+    /// A single command to run; empty if the shell reads lines.
     pub command: Vec<String>,
 }
 
@@ -138,7 +138,7 @@ impl StartOptions {
                         let (key, value) = property.split_once('=').unwrap_or((property, ""));
                         options.properties.insert(key.to_string(), value.to_string());
                     }
-                    // Scripts may give some that the reference passes over in silence.
+                    // Scripts may pass options that ZooKeeper silently ignores.
                     None if word.starts_with('-') => {
                         let name = word.split_once('=').map_or(name, |(name, _)| name);
                         terminal::report(&format!("ignoring unknown option {name}; see --help"));

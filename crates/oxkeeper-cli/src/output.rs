@@ -1,6 +1,6 @@
-//! The forms of an answer: the reference's text, one JSON object for each answer or row, or a table.
+//! Output formats: ZooKeeper's text, one JSON object per result or row, or a table.
 //!
-//! Commands say both at once: a text, and the same as fields with names ([`Fields`]). What only has a text becomes the field `text`.
+//! Commands supply both a text and named [`Fields`]. Text without fields becomes the field `text`.
 
 use crate::terminal;
 use comfy_table::{ContentArrangement, Table, presets};
@@ -99,7 +99,7 @@ impl Serialize for Fields {
     }
 }
 
-/// What a command has answered so far and was not printed yet.
+/// A command's buffered output.
 #[derive(Default)]
 pub struct Answer {
     pub output: Output,
@@ -112,7 +112,7 @@ impl Answer {
     pub fn new(output: Output) -> Answer {
         Answer { output, ..Answer::default() }
     }
-    /// Forgets what was said before a command.
+    /// Discards earlier output at the start of a command.
     pub fn begin(&mut self) {
         *self = Answer::new(self.output);
     }
@@ -130,7 +130,7 @@ impl Answer {
         self.rows.push(fields);
         (self.rows.len() == TABLE_ROWS_MAX).then(|| rows(&std::mem::take(&mut self.rows)))
     }
-    /// What is left to be printed behind a command.
+    /// The remaining output at the end of a command.
     pub fn end(&mut self) -> Option<String> {
         if !self.lines.is_empty() {
             let text = std::mem::take(&mut self.lines).join("\n");

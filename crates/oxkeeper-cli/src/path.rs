@@ -1,6 +1,6 @@
 //! Resolves relative node paths.
 
-/// `word` below `directory`, where it does not begin with a slash; `.` and `..` are steps of the way.
+/// Resolves `word` against `directory` unless it is absolute, including `.` and `..`.
 pub fn resolve(directory: &str, word: &str) -> String {
     let mut names: Vec<&str> = Vec::new();
     let base = if word.starts_with('/') { "" } else { directory };

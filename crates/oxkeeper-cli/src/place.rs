@@ -1,4 +1,4 @@
-//! Paths as people type them: below the current directory, with `..`, and those of another ensemble (`HOST:PORT/PATH`).
+//! Path arguments: relative ones, with `..`, and those in another ensemble (`HOST:PORT/PATH`).
 
 use crate::failure::{Failure, check_path};
 use crate::path::resolve;
@@ -13,7 +13,7 @@ fn elsewhere(word: &str) -> Option<(&str, &str)> {
     is_list.then(|| word.split_at(servers.len()))
 }
 
-/// A word as a place of this ensemble, or of another that is connected to now.
+/// Resolves a word to a path in this ensemble, or connects to the other ensemble that it names.
 pub async fn of(shell: &Shell, word: &str) -> Result<Place, Failure> {
     let Some((servers, path)) = elsewhere(word) else { return local(shell, word) };
     check_path(path, false)?;
@@ -27,7 +27,7 @@ pub fn local(shell: &Shell, word: &str) -> Result<Place, Failure> {
     Ok(Place { client: shell.client().clone(), path, servers: shell.server.clone(), builder: shell.builder()? })
 }
 
-/// The path at this place among the words, or the current directory.
+/// The path argument, or the current directory.
 pub fn or_here(shell: &Shell, word: Option<&str>) -> Result<String, Failure> {
     let path = resolve(&shell.directory, word.unwrap_or("."));
     check_path(&path, false)?;

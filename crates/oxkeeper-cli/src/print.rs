@@ -1,4 +1,4 @@
-//! How values look on the screen: the texts that scripts have read for years (reference `StatPrinter`, `WatchedEvent`, `ZKUtil`).
+//! Formats values in the texts that scripts parse (ZooKeeper's `StatPrinter`, `WatchedEvent`, `ZKUtil`).
 
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
@@ -8,7 +8,7 @@ use std::borrow::Borrow;
 /// The zxid of events that no transaction has caused.
 pub const NO_ZXID: i64 = -1;
 
-/// The block of a node's stat, without a line end behind it.
+/// A node's stat, without a trailing newline.
 pub fn stat(stat: &Stat) -> String {
     [
         format!("cZxid = 0x{:x}", stat.czxid.0),
@@ -31,7 +31,7 @@ fn date(ms: i64) -> String {
     let zone = TimeZone::try_system().unwrap_or(TimeZone::UTC);
     match Timestamp::from_millisecond(ms) {
         Ok(time) => time.to_zoned(zone).strftime("%a %b %d %H:%M:%S %Z %Y").to_string(),
-        // A server may say anything.
+        // A server may send any number.
         Err(_) => format!("{ms} ms since 1970"),
     }
 }
@@ -48,8 +48,8 @@ fn perms(perms: Perms) -> String {
     letters.into_iter().filter(|(perm, _)| perms.grants_any(*perm)).map(|(_, letter)| letter).collect()
 }
 
-/// The bytes in rows of sixteen, as Netty's `ByteBufUtil.prettyHexDump` shows them, which the reference uses; nothing for nothing. In a window
-/// of fewer columns than such a row has, rows are of eight, or of four.
+/// Rows of sixteen bytes, as in Netty's `ByteBufUtil.prettyHexDump`, which ZooKeeper uses. Empty for no data. A
+/// narrower terminal gets rows of eight or four.
 pub fn hex_dump(data: &[u8], columns: Option<usize>) -> String {
     if data.is_empty() {
         return String::new();
@@ -73,7 +73,7 @@ pub fn list<T: Borrow<str>>(items: &[T]) -> String {
     format!("[{}]", items.join(", "))
 }
 
-/// An event of the session as the reference tells it; `None` for what it does not tell.
+/// A session event as ZooKeeper prints it, or `None` if it prints none.
 pub fn event(event: &Event) -> Option<String> {
     match event {
         Event::State(state) => Some(watched_event(state_of(*state), "None", "null", NO_ZXID)),
@@ -84,7 +84,7 @@ pub fn event(event: &Event) -> Option<String> {
     }
 }
 
-/// With the blank lines that part it from what stands before.
+/// Includes the blank lines that separate it from earlier output.
 pub fn watched_event(state: &str, kind: &str, path: &str, zxid: i64) -> String {
     format!("\nWATCHER::\n\nWatchedEvent state:{state} type:{kind} path:{path} zxid: {zxid}")
 }

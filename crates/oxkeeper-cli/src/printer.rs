@@ -1,7 +1,7 @@
-//! Where output goes: results and events to standard output, messages to standard error, each in the order in which it came about.
+//! Writes results and events to standard output, and messages to standard error, each in order.
 //!
-//! What a server has told before it answered is printed before the answer, also while a command runs: whoever reads the output finds
-//! events and results in the order of the connection.
+//! An event that the server sent before a response is printed before that result, even during a command. So the output
+//! keeps the connection's order.
 
 use crate::failure::{Failure, Outcome};
 use crate::output::{Answer, Fields, Output};
@@ -16,7 +16,7 @@ use std::io::{self, BufWriter, ErrorKind, IsTerminal, Stdout, Write};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, Waker};
 
-/// Shared by the prompt, the commands and the task that tells events while nobody types.
+/// Shared by the prompt, the commands and the task that prints events between commands.
 #[derive(Clone)]
 pub struct Printer {
     /// Of standard output.
@@ -26,26 +26,26 @@ pub struct Printer {
 
 struct Inner {
     out: BufWriter<Stdout>,
-    /// Of the session of now.
+    /// The events of the current session.
     events: Option<EventStream>,
     prints_events: bool,
     /// They wait until a command gives the screen back.
     holds_events: bool,
-    /// Nothing has been said of the session yet: that it is not connected is no news.
+    /// No state of this session has been printed yet, so its initial disconnected state is skipped.
     is_new: bool,
     /// The task of [`Printer::tell_events`], while there is nothing for it to do.
     idle: Option<Waker>,
-    /// In the other forms than the simple one.
+    /// Buffered output, for formats other than the simple one.
     answer: Answer,
     is_quiet: bool,
-    /// Nobody reads the output any more.
+    /// The output's reader has gone.
     is_closed: bool,
     /// The first unreported error of standard output, other than a closed pipe.
     write_error: Option<io::Error>,
     /// Standard output is a terminal.
     is_screen: bool,
     progress: WeakProgressBar,
-    /// Somebody types commands, and the prompt shows the state of the session.
+    /// The shell is interactive, and the prompt shows the session's state.
     is_terminal: bool,
     /// Prints above the line that is being typed.
     above: Option<Above>,
@@ -81,7 +81,7 @@ impl Printer {
         self.inner.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// A line, or several, to standard output: an answer that has no form but its text.
+    /// Prints a plain-text result to standard output.
     pub fn out(&self, text: &str) {
         let mut inner = self.lock();
         inner.tell_what_is_there();
@@ -91,7 +91,7 @@ impl Printer {
         }
     }
 
-    /// What no command has answered: only in the simple form, and not where quiet was asked for.
+    /// Prints a greeting, only in the simple format and without `--quiet`.
     pub fn greet(&self, text: &str) {
         let mut inner = self.lock();
         if inner.answer.output == Output::Simple && !inner.is_quiet {
@@ -99,7 +99,7 @@ impl Printer {
         }
     }
 
-    /// An answer as text, and the same as fields for the other forms.
+    /// Prints a result: its text, or its fields in the other formats.
     pub fn fields(&self, text: &str, fields: impl FnOnce() -> Fields) {
         let mut inner = self.lock();
         inner.tell_what_is_there();
@@ -122,7 +122,7 @@ impl Printer {
             }
         }
     }
-    /// What the reference says on standard error, though it is an answer; in the other forms it is one.
+    /// A result that ZooKeeper prints to standard error. The other formats treat it as an ordinary result.
     pub fn note(&self, text: &str, fields: impl FnOnce() -> Fields) {
         if self.output() == Output::Simple {
             self.err(text);
@@ -149,11 +149,11 @@ impl Printer {
     pub fn set_output(&self, output: Output) {
         self.lock().answer.output = output;
     }
-    /// Whether nobody reads the output any more (`| head`): what goes on for long may end.
+    /// Whether the output's reader has gone (`| head`), so that long commands can stop.
     pub fn is_closed(&self) -> bool {
         self.lock().is_closed
     }
-    /// From here on somebody types: of events, those of watches are told, in a line each.
+    /// Switches to interactive output, which prints only watch events, one line each.
     pub fn set_terminal(&self) {
         self.lock().is_terminal = true;
     }
@@ -193,7 +193,7 @@ impl Printer {
         error.map_or(Ok(()), |error| Err(Failure::new(format!("standard output cannot be written: {error}"))))
     }
 
-    /// Without a line end behind it, and at once.
+    /// Prints without a newline, and flushes.
     pub fn prompt(&self, text: &str) {
         let mut inner = self.lock();
         inner.tell_what_is_there();
@@ -201,7 +201,7 @@ impl Printer {
         inner.flush();
     }
 
-    /// To be called behind each command: from here on somebody may wait for what was printed.
+    /// Call this after each command, because a reader may be waiting for its output.
     pub fn flush(&self) {
         let mut inner = self.lock();
         inner.tell_what_is_there();
@@ -215,7 +215,7 @@ impl Printer {
         self.lock().prints_events = on;
     }
 
-    /// Events wait from now on, or are told again, the waiting ones first.
+    /// Holds events back, or releases them in order.
     pub fn set_holds_events(&self, on: bool) {
         let mut inner = self.lock();
         inner.holds_events = on;
@@ -224,7 +224,7 @@ impl Printer {
         idle.into_iter().for_each(Waker::wake);
     }
 
-    /// An event that this side has brought about.
+    /// Prints an event that the shell itself has caused.
     pub fn event(&self, text: &str, fields: impl FnOnce() -> Fields) {
         let mut inner = self.lock();
         inner.tell_what_is_there();
@@ -236,7 +236,7 @@ impl Printer {
         }
     }
 
-    /// Tells the events of this session from now on, in the place of another's, whose rest is told first.
+    /// Prints this session's events from now on, after the remaining ones of the previous session.
     pub fn follow(&self, client: &Client) {
         let mut inner = self.lock();
         inner.tell_what_is_there();
@@ -247,14 +247,14 @@ impl Printer {
         idle.into_iter().for_each(Waker::wake);
     }
 
-    /// Tells what is there, and nothing that comes later.
+    /// Prints the pending events, and ignores later ones.
     pub fn forget_session(&self) {
         let mut inner = self.lock();
         inner.tell_what_is_there();
         inner.events = None;
     }
 
-    /// Tells events as they come, for good.
+    /// Prints events as they arrive. Never returns.
     pub async fn tell_events(self) {
         poll_fn(|cx| self.lock().poll(cx)).await
     }

@@ -1,5 +1,5 @@
-//! Quotas as the server keeps them: a node below `/zookeeper/quota` for each, with its limits and what is used. Paths here are the
-//! server's, without a chroot: a quota below another root is none (where the reference's shell puts it).
+//! Quotas as the server stores them: one node below `/zookeeper/quota` each, with its limits and usage. Paths here have
+//! no chroot, because a quota below another root, where ZooKeeper's shell puts it, has no effect.
 
 use crate::failure::Failure;
 use oxkeeper_client::{Client, ErrorCode};
@@ -19,12 +19,12 @@ pub fn limits(path: &str) -> String {
 pub fn stats(path: &str) -> String {
     format!("{QUOTA}{path}/{QUOTA_STATS_NODE}")
 }
-/// The path that a node below `/zookeeper/quota` speaks of.
+/// The path that a node below `/zookeeper/quota` refers to.
 pub fn subject(node: &str) -> &str {
     node.strip_prefix(QUOTA).unwrap_or(node)
 }
 
-/// What such a node says; `None` where it is not there.
+/// The node's limits or usage, or `None` if it does not exist.
 pub async fn read(root: &Client, node: &str) -> Result<Option<StatsTrack>, Failure> {
     match root.get(node).await {
         Ok((text, _)) => match StatsTrack::parse_strictly(&text) {

@@ -11,7 +11,7 @@ use tokio::time::timeout;
 /// How long the first prompt waits for a session.
 const PROMPT_PATIENCE: Duration = Duration::from_millis(500);
 
-/// Until the end of the input, or the one command is done. Answers with the exit code.
+/// Runs until the input ends or the single command is done. Returns the exit status.
 pub fn run(mut shell: Shell) -> u8 {
     let runtime = shell.runtime().clone();
     let command = shell.options.command.clone();
@@ -27,7 +27,7 @@ pub fn run(mut shell: Shell) -> u8 {
 fn read_lines(shell: &mut Shell) {
     let runtime = shell.runtime().clone();
     if terminal::is_interactive() {
-        // So that the first prompt shows what is there.
+        // So that the first prompt shows the connection state.
         let _ = runtime.block_on(async { timeout(PROMPT_PATIENCE, shell.client().connected()).await });
         match line::read_lines(shell) {
             Ok(()) => return,
@@ -36,7 +36,7 @@ fn read_lines(shell: &mut Shell) {
     }
     shell.printer.greet("Welcome to ZooKeeper!\nJLine support is enabled");
     shell.printer.flush();
-    // So that the first prompt shows what is there, and events come before it.
+    // So that the first prompt shows the connection state, after its events.
     let _ = runtime.block_on(async { timeout(PROMPT_PATIENCE, shell.client().connected()).await });
     // A carriage return alone also ends a command.
     let mut lines = Lines::new(std::io::stdin().lock()).flat_map(|line| match line {

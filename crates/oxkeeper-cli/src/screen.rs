@@ -1,5 +1,5 @@
-//! A terminal that a command has for itself while it runs: a screen of its own, put away when the command ends, and the key that ends it.
-//! Must not know what is shown.
+//! Full-screen mode for a command: the alternate screen, which is restored when the command ends, and the key that ends
+//! it.
 
 use crate::printer::Printer;
 use crate::terminal;
@@ -11,7 +11,7 @@ use std::io::{stdin, stdout};
 use std::time::Duration;
 use tokio::time::sleep;
 
-/// The other screen, no cursor, and lines that are cut at the edge in the place of wrapped ones; then all of it back.
+/// Enables the alternate screen, hides the cursor and turns off line wrapping. The next constant undoes that.
 const OPEN: &str = "\x1b[?1049h\x1b[?25l\x1b[?7l";
 const CLOSE: &str = "\x1b[?7h\x1b[?25h\x1b[?1049l";
 /// How long a key waits at most.
@@ -24,14 +24,14 @@ pub struct Screen {
 }
 
 impl Screen {
-    /// `None` where nobody looks, or the terminal belongs to another process: whoever takes it from the background is stopped.
+    /// `None` without a terminal, or in a background process, which would be stopped for taking it.
     pub fn open(printer: &Printer) -> Option<Screen> {
         if !terminal::is_interactive() || tcgetpgrp(stdin()).ok()? != getpgrp() {
             return None;
         }
         let before = tcgetattr(stdin()).ok()?;
         let mut keys = before.clone();
-        // Each key comes at once and is not shown. Ctrl-C is one of them: nothing ends before the terminal is as it was.
+        // Keys arrive at once and without echo. That includes Ctrl-C, so that the terminal is restored before exiting.
         keys.local_modes -= LocalModes::ICANON | LocalModes::ECHO | LocalModes::ISIG;
         keys.special_codes[SpecialCodeIndex::VMIN] = 0;
         keys.special_codes[SpecialCodeIndex::VTIME] = 0;
@@ -41,16 +41,16 @@ impl Screen {
         Some(Screen { printer: printer.clone(), before })
     }
 
-    /// In the place of what was shown before; lines below the edge are left out.
+    /// Replaces the screen's content. Lines below the bottom edge are omitted.
     pub fn show(&self, text: &str) {
         let rows = tcgetwinsize(stdout()).map_or(0, |size| usize::from(size.ws_row));
         let rows = if rows == 0 { usize::MAX } else { rows };
         let lines: Vec<&str> = text.lines().take(rows).collect();
-        // Each line clears what is left of an older one, and the last one all below: nothing flickers.
+        // Each line clears the rest of its row, and the last one everything below, which avoids flicker.
         self.printer.prompt(&format!("\x1b[H{}\x1b[K\x1b[J", lines.join("\x1b[K\n")));
     }
 
-    /// Until somebody presses q or Ctrl-C, or the terminal is gone.
+    /// Waits until the user presses q or Ctrl-C, or the terminal is closed.
     pub async fn is_left(&self) {
         let mut keys = [0; 64];
         while let Ok(count) = rustix::io::read(stdin(), &mut keys) {
@@ -65,7 +65,7 @@ impl Screen {
 impl Drop for Screen {
     fn drop(&mut self) {
         self.printer.prompt(CLOSE);
-        // A terminal that is gone needs nothing.
+        // A closed terminal needs no restoring.
         let _ = tcsetattr(stdin(), OptionalActions::Now, &self.before);
         self.printer.set_holds_events(false);
     }

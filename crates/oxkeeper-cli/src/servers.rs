@@ -1,4 +1,4 @@
-//! What servers say of themselves on their client port: the four-letter words `mntr` and `srvr`.
+//! Queries servers with the four-letter words `mntr` and `srvr`.
 
 use crate::failure::Failure;
 use oxkeeper_client::{ConnectString, Servers, Transport, four_letter};
@@ -6,10 +6,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// A server that does not answer in this time counts as silent.
+/// A server that does not respond in this time counts as unreachable.
 const PATIENCE: Duration = Duration::from_secs(3);
 
-/// One server, as it was in one moment.
+/// One server's state at one time.
 #[derive(Clone, Debug)]
 pub struct Report {
     /// `host:port`.
@@ -31,7 +31,7 @@ pub struct Answer {
     /// The IDs of all members, if the client may read them.
     pub members: Vec<i64>,
     pub zxid: i64,
-    /// Least, mean and greatest.
+    /// Minimum, mean and maximum.
     pub latency: String,
     pub received: i64,
     pub connections: i64,
@@ -45,13 +45,13 @@ impl Report {
     pub fn requests_per_second(&self, later: &Report) -> Option<f64> {
         let (before, after) = (self.answer.as_ref().ok()?, later.answer.as_ref().ok()?);
         let seconds = later.at.duration_since(self.at).as_secs_f64();
-        // Fewer than before: it has started again.
+        // A lower count means that it has restarted.
         (after.received >= before.received && seconds > 0.0)
             .then(|| ((after.received - before.received) as f64 / seconds * 10.0).round() / 10.0)
     }
 }
 
-/// All servers of a connect string, asked at the same time.
+/// Queries all servers of a connect string concurrently.
 pub async fn ask_all(servers: &str, transport: Arc<dyn Transport>) -> Result<Vec<Report>, Failure> {
     let parsed: ConnectString =
         servers.parse().map_err(|error: oxkeeper_client::ClientError| Failure::new(error.to_string()))?;
@@ -86,7 +86,7 @@ async fn ask(transport: &dyn Transport, host: &str, port: u16) -> Result<Answer,
             [line].into_iter().chain(advice).collect::<Vec<_>>().join("; ")
         }
     })?;
-    // Many servers let nobody ask this; what it adds is little.
+    // Many servers disallow this word, and it adds little.
     answer.watches = query("mntr").await.ok().and_then(|text| {
         let values: BTreeMap<&str, &str> = text.lines().filter_map(|line| line.split_once('\t')).collect();
         values.get("zk_watch_count")?.parse().ok()
@@ -94,7 +94,7 @@ async fn ask(transport: &dyn Transport, host: &str, port: u16) -> Result<Answer,
     Ok(answer)
 }
 
-/// `None` where the text is another: the word is not allowed, or the server does not serve.
+/// `None` for any other text: the word is not allowed, or the server is not serving.
 fn srvr(text: &str) -> Option<Answer> {
     let mut answer = Answer::default();
     for line in text.lines() {

@@ -18,7 +18,7 @@ const DISABLE_WATCH_RESET: &str = "zookeeper.disableAutoWatchReset";
 const SHUFFLE_DNS_RESPONSE: &str = "zookeeper.shuffleDnsResponse";
 const SRV_REFRESH: &str = "zookeeper.hostProvider.dnsSrvRefreshIntervalSeconds";
 
-/// A request that is to wait for good.
+/// The timeout that stands for none.
 const FOREVER: Duration = Duration::from_secs(365 * 24 * 3600);
 
 #[derive(Clone, Default)]
@@ -110,7 +110,7 @@ impl Properties {
         Ok(())
     }
 
-    /// How servers are reached beside a session.
+    /// The transport for queries without a session.
     pub fn transport(&self) -> Arc<dyn Transport> {
         match &self.tls {
             Some(tls) => Arc::new(tls.clone()),
@@ -118,7 +118,7 @@ impl Properties {
         }
     }
 
-    /// A client that is made as the properties say, and what of them it does not do.
+    /// A builder configured from the properties, and warnings about those that it ignores.
     pub fn builder(&self) -> Result<(Builder, Vec<String>), Failure> {
         let mut builder = Client::builder().shuffle_dns_response(self.is_true(SHUFFLE_DNS_RESPONSE));
         if let Some(ms) = self.number(REQUEST_TIMEOUT)? {

@@ -27,19 +27,19 @@ pub struct Shell {
     /// The connect string, as the prompt shows it.
     pub server: String,
     pub printer: Printer,
-    /// Lines as they were typed; the number of a line is its place.
+    /// The typed lines, indexed by their history number.
     pub history: Vec<String>,
-    /// Paths that do not begin with a slash are below it. While it is the root they are refused, as by the reference.
+    /// The base of relative paths. At the root they are refused, as in ZooKeeper.
     pub directory: String,
     /// Of the last command.
     pub exit_code: u8,
     /// A command has asked the shell to end.
     pub is_leaving: bool,
-    /// This session owns nodes that go with it.
+    /// This session owns ephemeral nodes.
     pub has_ephemerals: bool,
-    /// What `addauth` was given, for sessions beside this one.
+    /// The credentials from `addauth`, for additional sessions.
     pub credentials: Vec<(String, Vec<u8>)>,
-    /// Somebody types the lines: there may be questions, and paths are found from the current directory also while that is the root.
+    /// A user types the lines, so the shell may prompt, and relative paths also work at the root.
     pub is_interactive: bool,
 }
 
@@ -81,8 +81,8 @@ impl Shell {
         format!("[zk: {}({state}){directory} {}] ", self.server, self.history.len())
     }
 
-    /// A session that owns ephemeral nodes is left to its timeout, as the reference leaves every session: what `create -e` has made in a
-    /// script stays for a while. Every other is closed, and does not burden the server.
+    /// A session with ephemeral nodes is left to expire, as ZooKeeper does with every session, so that a script's
+    /// `create -e` lasts for a while. Any other is closed, to spare the server.
     pub async fn leave(&mut self) {
         self.printer.forget_session();
         if self.has_ephemerals {
@@ -94,7 +94,7 @@ impl Shell {
     }
 }
 
-/// What commands ask for.
+/// Services for commands.
 impl Shell {
     pub fn client(&self) -> &Client {
         &self.client
@@ -110,7 +110,7 @@ impl Shell {
         !self.options.is_zkcli && !self.options.command.is_empty()
     }
 
-    /// A path as the user means it: below the current directory, where it is not the root.
+    /// Resolves a path against the current directory, unless that is the root.
     pub fn path<'a>(&self, word: &'a str) -> Cow<'a, str> {
         match word {
             _ if word.starts_with('/') || self.directory == "/" && !self.is_interactive => word.into(),
@@ -118,7 +118,7 @@ impl Shell {
         }
     }
 
-    /// How servers are asked without a session.
+    /// The transport for queries without a session.
     pub fn transport(&self) -> Arc<dyn Transport> {
         self.properties.transport()
     }
@@ -134,8 +134,8 @@ impl Shell {
         Ok(self.credentials.iter().fold(builder, |builder, (scheme, data)| builder.auth(scheme, data)))
     }
 
-    /// A session beside this one, with the same credentials. Patient, it waits for a server, also later on; otherwise its first request
-    /// fails where there is none.
+    /// Opens an additional session with the same credentials. If `is_patient`, its requests wait for a server;
+    /// otherwise they fail when none is reachable.
     pub async fn connect_beside(&self, server: &str, is_patient: bool) -> Result<Client, Failure> {
         let builder = self.builder()?;
         let client = match is_patient {
@@ -152,11 +152,11 @@ impl Shell {
         started.map_err(|error| Failure::new(error.to_string()))
     }
 
-    /// Whether there is somebody to be asked before what cannot be taken back: never in a script, nor behind the name of the program.
+    /// Whether to ask before an irreversible action. Never in a script, or for a command given as arguments.
     pub fn asks(&self) -> bool {
         self.is_interactive
     }
-    /// Yes, where nobody is to be asked.
+    /// True without asking if the shell is not interactive.
     pub fn confirm(&self, what: &str) -> bool {
         if !self.asks() {
             return true;
@@ -174,13 +174,13 @@ impl Shell {
         terminal::confirm_on_stderr(&format!("{what} Continue? [y/N] "))
     }
 
-    /// Asks the server about a path, which is the user's: it is checked, and messages name it as it was given.
+    /// Sends a request for a user's path. The path is validated, and messages show it as it was typed.
     pub async fn ask<T>(&self, path: &str, call: impl FnOnce(&str) -> Call<T>) -> Result<T, Failure> {
         let full = server_path(&self.client, path)?;
         self.client.call(call(&full)).await.map_err(|error| Failure::of(error, path))
     }
 
-    /// Another session in the place of this one, which stays where `server` is no connect string.
+    /// Replaces the session. The current one stays if `server` is not a valid connect string.
     pub async fn connect(&mut self, server: &str) -> Outcome {
         let hosts = parse(server)?;
         self.close().await;
@@ -194,7 +194,7 @@ impl Shell {
     /// Ends the session; the shell goes on.
     pub async fn close(&mut self) {
         if !self.client.current_state().is_final() {
-            // Whatever comes of it, the session has ended for this shell.
+            // Whatever the result, this shell no longer uses the session.
             let _ = self.client.close().await;
         }
     }

@@ -3,7 +3,7 @@
 use rustix::termios::{LocalModes, OptionalActions, tcgetattr, tcsetattr};
 use std::io::{IsTerminal, Write, stderr, stdin, stdout};
 
-/// Whether somebody types and reads. Otherwise all is as scripts know it from the reference.
+/// Whether input and output are a terminal. Otherwise the shell behaves as scripts expect from ZooKeeper.
 pub fn is_interactive() -> bool {
     stdin().is_terminal() && stdout().is_terminal()
 }
@@ -39,7 +39,7 @@ pub fn read_password(user: &str) -> Option<String> {
     line?.ok()
 }
 
-/// How wide the terminal is now. `None` where the output goes elsewhere, or the terminal does not say.
+/// The terminal's current width. `None` if the output is redirected, or the width is unknown.
 pub fn columns() -> Option<usize> {
     let size = rustix::termios::tcgetwinsize(stdout()).ok()?;
     Some(usize::from(size.ws_col)).filter(|columns| *columns > 0)

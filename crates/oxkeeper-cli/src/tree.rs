@@ -1,16 +1,16 @@
-//! A node and everything below it, in the reference's order (`ZKUtil.visitSubTreeDFS`): the children of a node by name, then what is
-//! below the first of them.
+//! Visits a subtree in ZooKeeper's order (`ZKUtil.visitSubTreeDFS`): a node's children by name, then the descendants of
+//! the first.
 
 use crate::failure::{Failure, Outcome};
 use crate::shell::server_path;
 use oxkeeper_client::{Client, ErrorCode, Request, call};
 use oxkeeper_types::path::join;
 
-/// Lists of children that are asked for before their turn.
+/// The limit on child lists that are requested ahead.
 const AHEAD_MAX: usize = 1000;
 
-/// Calls `found` with each path. What is deleted meanwhile is passed over. `watch` leaves a watch on each node's children, and on the
-/// first node's data.
+/// Calls `found` with each path, skipping nodes that are deleted meanwhile. `watch` sets a watch on each node's
+/// children, and on the first node's data.
 pub async fn visit(client: &Client, path: &str, watch: bool, mut found: impl AsyncFnMut(&str) -> Outcome) -> Outcome {
     let ask = |path: &str| -> Result<Request<Vec<String>>, Failure> {
         Ok(client.call(call::get_children(&server_path(client, path)?, watch)))
@@ -18,7 +18,7 @@ pub async fn visit(client: &Client, path: &str, watch: bool, mut found: impl Asy
     let full = server_path(client, path)?;
     client.call(call::get_data(&full, watch)).await.map_err(|error| Failure::of(error, path))?;
     found(path).await?;
-    // What is listed next stands at the end.
+    // A stack: the last entry is listed next.
     let mut open = vec![(path.to_string(), None)];
     while let Some((node, asked)) = open.pop() {
         let names = match asked {

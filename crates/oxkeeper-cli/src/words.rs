@@ -1,12 +1,13 @@
-//! A line taken apart into words, as the reference does it (`ZooKeeperMain.MyCommandOptions.parseCommand`): blanks part words, a pair of
-//! the same quotes groups, and nothing escapes. One form is ours: `$'it\'s "so"'`, for names that hold blanks and both quotes.
+//! Splits a line into words as ZooKeeper does (`ZooKeeperMain.MyCommandOptions.parseCommand`): blanks separate,
+//! matching quotes group, and there are no escapes. One extension, `$'it\'s "so"'`, allows names with blanks and both
+//! quotes.
 
-/// What the reference's patterns take for a blank.
+/// What ZooKeeper's patterns take for a blank.
 pub fn is_blank(c: char) -> bool {
     matches!(c, ' ' | '\t' | '\n' | '\x0b' | '\x0c' | '\r')
 }
 
-/// The words of `line`. A quote in the middle of a word is a part of it, and one without its partner is left out.
+/// The words of `line`. A quote inside a word is part of it, and an unmatched one is dropped.
 pub fn split(line: &str) -> Vec<String> {
     split_with(line, true)
 }
@@ -33,7 +34,7 @@ pub fn split_with(line: &str, has_escapes: bool) -> Vec<String> {
     words
 }
 
-/// The word that a text begins with, and what is behind it; `None` where it begins with a quote that has no partner.
+/// The first word and the rest of the text. `None` if it begins with an unmatched quote.
 pub fn first(text: &str) -> Option<(String, &str)> {
     if let Some(inner) = text.strip_prefix("$'") {
         let mut is_escaped = false;

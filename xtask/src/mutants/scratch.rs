@@ -14,7 +14,7 @@ const SCRATCH: &str = "target/mutants";
 const TYPES: &str = "crates/oxkeeper-types/src/lib.rs";
 const SWITCH: &str = r#"
 impl Zxid {
-    /// Whether this process was started to have this bug.
+    /// Whether this mutant is enabled in this process.
     pub fn is_mutated(name: &str) -> bool {
         static CHOSEN: std::sync::OnceLock<Vec<String>> = std::sync::OnceLock::new();
         let read = || std::env::var("OXKEEPER_MUTANT").unwrap_or_default().split(',').map(String::from).collect();

@@ -23,7 +23,7 @@ async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
         return Err(Failure::new("addauth digest: expected user:password, such as ann:secret"));
     }
     match shell.client().auth(scheme, data.as_bytes()).await {
-        // They are kept, and given as soon as there is a server.
+        // They are kept, and sent on the next connection.
         Err(ClientError::Unreachable { .. } | ClientError::ConnectionLost { .. }) | Ok(()) => {
             shell.credentials.push((scheme.to_string(), data.as_bytes().to_vec()));
             Ok(())

@@ -1,4 +1,4 @@
-//! `addWatch`: a watch that stays.
+//! `addWatch`: sets a persistent watch.
 
 use crate::arguments::{Arguments, CommandOption, Takes};
 use crate::command::Command;

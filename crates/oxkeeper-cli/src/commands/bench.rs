@@ -1,4 +1,4 @@
-//! `bench`: how fast the server answers this machine.
+//! `bench`: measures the server's throughput and latency from this machine.
 
 use crate::arguments::{Arguments, CommandOption, Takes};
 use crate::command::Command;
@@ -10,7 +10,7 @@ use oxkeeper_client::{Client, ClientError, CreateMode, ErrorCode, Request};
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
-/// Nodes that are there at the same time. They go with the session, whose end is one transaction that names them all.
+/// The limit on nodes at a time. Closing the session deletes them in one transaction that names them all.
 const NODES_MAX: usize = 10_000;
 /// Latencies that are kept for each operation.
 const REQUESTS_MAX: usize = 5_000_000;
@@ -45,7 +45,7 @@ async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
     };
     let (seconds, window) = (within("-t", "4", 600)?, within("-c", "64", 10_000)?);
     let bytes = within("-b", "100", 1_000_000)?;
-    // Its nodes are ephemeral: whatever happens to this program, they go with this session.
+    // Its nodes are ephemeral, so they are deleted even if this program crashes.
     let client = shell.connect_beside(&shell.server, true).await?;
     let load = Load {
         dir: format!("/oxkeeper-bench-{}", uuid::Uuid::new_v4()),
@@ -66,7 +66,7 @@ async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
 
 async fn measure(shell: &Shell, load: &Load) -> Result<(), ClientError> {
     let Load { client, dir, data, .. } = load;
-    // A container goes by itself when it has been emptied; older servers have none.
+    // An empty container is deleted automatically. Older servers have no containers.
     match client.create(dir, "", CreateMode::Container).await {
         Err(error) if error.is(ErrorCode::Unimplemented) => client.create(dir, "", CreateMode::Persistent).await?,
         created => created?,
@@ -93,7 +93,7 @@ struct Measured {
 }
 
 impl Load {
-    /// Keeps the window full until the time is over, or so many requests were made; at least one is.
+    /// Keeps the window full until the time or the request limit is reached. Sends at least one request.
     async fn run<T>(
         &self,
         count_max: usize,
@@ -106,7 +106,7 @@ impl Load {
                 open.push_back((Instant::now(), ask(count)));
                 count += 1;
             }
-            // Answers come in the order of the requests.
+            // Responses arrive in request order.
             let Some((sent, request)) = open.pop_front() else { break };
             request.await?;
             latencies.push(sent.elapsed().as_micros() as u32);

@@ -1,4 +1,4 @@
-//! `cd` and `pwd`: where relative paths begin.
+//! `cd` and `pwd`: the base of relative paths.
 
 use crate::arguments::Arguments;
 use crate::command::{Command, Needs};

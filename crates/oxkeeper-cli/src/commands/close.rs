@@ -1,4 +1,4 @@
-//! `close`: the end of the session, but not of the shell.
+//! `close`: closes the session without leaving the shell.
 
 use crate::arguments::Arguments;
 use crate::command::Command;

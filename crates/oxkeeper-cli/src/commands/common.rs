@@ -12,7 +12,7 @@ use std::str::FromStr;
 /// A stat shows TTL and container nodes as persistent ones, so a client can neither preserve nor detect them.
 pub const NODE_TYPES_NOTE: &str = "note: any TTL or container nodes were copied as persistent nodes";
 
-/// The version behind `-v`: -1, which matches any, where there is none.
+/// The version after `-v`, or -1, which matches any.
 pub fn version(text: Option<&str>) -> Result<i32, Failure> {
     let Some(text) = text else { return Ok(-1) };
     text.parse().map_err(|_| {
@@ -20,7 +20,7 @@ pub fn version(text: Option<&str>) -> Result<i32, Failure> {
     })
 }
 
-/// The number behind an option, or a word that must be one.
+/// Parses the number in an option or argument.
 pub fn number<T: FromStr>(what: &str, text: &str) -> Result<T, Failure> {
     text.parse().map_err(|_| Failure::new(format!("{what} {text}: expected a number, such as 10")))
 }

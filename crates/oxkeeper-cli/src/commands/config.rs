@@ -24,7 +24,7 @@ pub const COMMAND: Command = Command {
 };
 
 async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
-    // The one node whose path no chroot changes.
+    // The chroot does not apply to this node.
     let answer = shell.client().call(call::get_data(CONFIG, arguments.has("w"))).await;
     let (data, stat) = answer.map_err(|error| Failure::of(error, CONFIG))?;
     let text = data.map_or_else(|| "null".to_string(), |data| String::from_utf8_lossy(&data).into_owned());
@@ -35,7 +35,7 @@ async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
     Ok(())
 }
 
-/// The version, and where clients may connect: a member without a client address leaves its place empty, as in the reference.
+/// The version and the client addresses. As in ZooKeeper, a member without one leaves an empty entry.
 fn connect_string(config: &str) -> Result<String, Failure> {
     let version = config.lines().find_map(|line| line.trim().strip_prefix("version=")).unwrap_or_default();
     let members = Ensemble::from_text(config, MemberRules { multi_address: true })

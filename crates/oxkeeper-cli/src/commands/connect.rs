@@ -1,4 +1,4 @@
-//! `connect`: another server, or the same anew.
+//! `connect`: opens a new session, with the same or another server.
 
 use crate::arguments::Arguments;
 use crate::command::{Command, Needs};

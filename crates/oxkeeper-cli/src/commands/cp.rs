@@ -1,4 +1,4 @@
-//! `cp` and `mv`: nodes at another path, or in another ensemble.
+//! `cp` and `mv`: copy or move nodes, within an ensemble or to another.
 
 use crate::arguments::{Arguments, CommandOption, Takes};
 use crate::command::Command;

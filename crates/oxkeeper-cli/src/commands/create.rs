@@ -37,7 +37,7 @@ async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
     let data = arguments.get(1).map(str::as_bytes);
     let acl = arguments.get(2).map_or_else(open_acl, |text| acl::parse(text, &shell.printer));
     if acl.is_empty() {
-        // Nothing of what was given is an entry, which was said.
+        // No entry was valid, which has been reported.
         let said = keeper_error(ErrorCode::InvalidAcl, "");
         return Err(Failure::new(format!("{said}\nAcl is not valid : null")));
     }
@@ -99,7 +99,7 @@ async fn create_parents(shell: &Shell, path: &str) -> Outcome {
     Ok(())
 }
 
-/// How the node lives, and for how many milliseconds without a change.
+/// The create mode, and the TTL in milliseconds.
 pub fn mode(arguments: &Arguments) -> Result<(CreateMode, Option<i64>), Failure> {
     let (ephemeral, sequential, container) = (arguments.has("e"), arguments.has("s"), arguments.has("c"));
     let refused = |why: &str| Err(Failure::new(why));

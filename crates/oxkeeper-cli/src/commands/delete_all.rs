@@ -21,15 +21,15 @@ pub const COMMAND: Command = Command {
     ..Command::zkcli("deleteall", |shell, arguments, _| Box::pin(run(shell, arguments)))
 };
 
-/// Nodes in one transaction, unless said.
+/// The default number of nodes per transaction.
 const BATCH: usize = 1000;
-/// Transactions that are under way at a time.
+/// The limit on transactions in flight.
 const BATCHES_MAX: usize = 10;
 
 async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
     let batch = match arguments.value("b").map(str::parse::<i32>) {
         None => BATCH,
-        // Without batches the reference takes one node after the other.
+        // Without batches, ZooKeeper deletes one node at a time.
         Some(Ok(batch)) => usize::try_from(batch).unwrap_or(0).max(1),
         Some(Err(_)) => return Err(Failure::new("-b argument must be an int value")),
     };

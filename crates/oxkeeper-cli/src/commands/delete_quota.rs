@@ -1,4 +1,4 @@
-//! `delquota`: limits of a subtree that are no more.
+//! `delquota`: removes a subtree's limits.
 
 use crate::arguments::{Arguments, CommandOption, Takes};
 use crate::command::Command;
@@ -46,7 +46,7 @@ async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
     root.set(&limits, track.to_string(), -1).await.map(drop).map_err(|error| Failure::of(error, &path))
 }
 
-/// The whole quota, and what is empty above it.
+/// Removes the quota and its empty ancestors.
 async fn remove(root: &Client, full: &str) -> Outcome {
     let failed = |error| Failure::of(error, full);
     for node in [quota::limits(full), quota::stats(full)] {

@@ -1,4 +1,4 @@
-//! `diff`: what is not the same in two subtrees.
+//! `diff`: compares two subtrees.
 
 use crate::arguments::{Arguments, CommandOption, Takes};
 use crate::command::Command;
@@ -65,7 +65,7 @@ async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
     }
 }
 
-/// The lines that differ, with some around them; `None` where either is no text.
+/// The differing lines with context, or `None` if either value is binary.
 pub fn lines(old: &[u8], new: &[u8], colours: Colours) -> Option<String> {
     let (old, new) = (std::str::from_utf8(old).ok()?, std::str::from_utf8(new).ok()?);
     let diff = TextDiff::from_lines(old, new).unified_diff().context_radius(2).missing_newline_hint(false).to_string();

@@ -1,4 +1,4 @@
-//! `du`: how much stands where.
+//! `du`: node counts and sizes by subtree.
 
 use crate::arguments::{Arguments, CommandOption, Takes};
 use crate::command::Command;

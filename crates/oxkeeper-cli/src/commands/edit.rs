@@ -30,7 +30,7 @@ async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
     let wrong = |error| Failure::new(format!("cannot create a directory: {error}; set TMPDIR to a writable directory"));
     // Removed below, unless it holds text that could not be stored.
     let dir = dir.map_err(wrong)?.keep();
-    // By its ending an editor may know what it is.
+    // The extension lets an editor recognise the format.
     let name = if path == "/" { "root" } else { paths::name(&path) };
     let file = dir.join(name);
     let outcome = edit(shell, &client, &path, &file, &old, stat.version).await;

@@ -1,4 +1,4 @@
-//! `getAcl`: who may do what with a node.
+//! `getAcl`: prints a node's ACL.
 
 use crate::arguments::{Arguments, CommandOption, Takes};
 use crate::command::Command;

@@ -1,4 +1,4 @@
-//! `getEphemerals`: what goes with this session.
+//! `getEphemerals`: lists this session's ephemeral nodes.
 
 use crate::arguments::{Arguments, Takes};
 use crate::command::Command;

@@ -1,4 +1,4 @@
-//! `help`: what there is, and how it is used.
+//! `help`: lists and explains the commands.
 
 use crate::arguments::Arguments;
 use crate::command::{Command, Needs, Table, option_list};

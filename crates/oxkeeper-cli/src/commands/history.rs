@@ -1,4 +1,4 @@
-//! `history`: what was typed.
+//! `history`: lists earlier commands.
 
 use crate::arguments::Arguments;
 use crate::command::{Command, Needs};
@@ -11,7 +11,7 @@ pub const COMMAND: Command = Command {
     ..Command::zkcli("history", |shell, arguments, _| Box::pin(run(shell, arguments)))
 };
 
-/// How many lines it shows, its own the last.
+/// The number of lines shown, including this command.
 const LINES: usize = 11;
 
 async fn run(shell: &mut Shell, _: Arguments) -> Outcome {

@@ -1,4 +1,4 @@
-//! `lock` and `elect`: a program that runs while this one holds a lock, or leads.
+//! `lock` and `elect`: run a program while holding a lock or the leadership.
 
 use crate::arguments::Arguments;
 use crate::command::Command;
@@ -15,9 +15,10 @@ use std::time::Duration;
 use tokio::process::Command as Process;
 use tokio::time::timeout;
 
-/// Exit code where the lock was lost before the program had ended: trying again may help.
+/// The exit status if the lock was lost before the program ended. A retry may succeed.
 const EXIT_LOST: u8 = 75;
-/// How long a program has to end by itself when the lock is lost. Others wait for the end of the session, which comes later.
+/// How long a program may take to exit after the lock is lost. Other clients wait for the session to expire, which
+/// takes longer.
 const GRACE_MAX: Duration = Duration::from_secs(2);
 
 pub const LOCK: Command = Command {
@@ -39,7 +40,7 @@ pub const ELECT: Command = Command {
 async fn run(shell: &mut Shell, arguments: Arguments, leads: bool) -> Outcome {
     let path = place::or_here(shell, arguments.get(0))?;
     let words: Vec<&str> = (1..arguments.len()).filter_map(|at| arguments.get(at)).collect();
-    // A session of its own, which waits out what a shell at once tells its user.
+    // A separate session that waits through outages, which the shell's own reports at once.
     let client = shell.connect_beside(&shell.server, true).await?;
     // After a kill, the session outlives the shell by at least half its timeout. The program must be gone by then.
     let watchdog = Watchdog::start(GRACE_MAX.min(client.session_timeout() / 4))
@@ -54,7 +55,7 @@ async fn run(shell: &mut Shell, arguments: Arguments, leads: bool) -> Outcome {
     shell.printer.flush();
     let outcome = run_held(&seat, &watchdog, &path, &words).await;
     watchdog.dismiss().await;
-    // It goes with the session in any case, also where no server answers any more.
+    // The node is deleted with the session in any case, even if no server responds.
     let leaving = async {
         let _ = seat.release().await;
         client.close().await
@@ -68,7 +69,7 @@ async fn run(shell: &mut Shell, arguments: Arguments, leads: bool) -> Outcome {
     }
 }
 
-/// Runs the program until it ends, or the seat is lost. Gives its exit code.
+/// Runs the program until it exits or the lock is lost, and returns its exit status.
 async fn run_held(seat: &Seat, watchdog: &Watchdog, path: &str, words: &[&str]) -> Result<u8, Failure> {
     let cannot = |error: std::io::Error| Failure {
         message: match error.kind() {
@@ -110,6 +111,6 @@ async fn run_held(seat: &Seat, watchdog: &Watchdog, path: &str, words: &[&str]) 
 }
 
 fn code(status: ExitStatus) -> u8 {
-    // As shells say it of a program that a signal has ended.
+    // The status that shells report for a program killed by a signal.
     status.code().or_else(|| Some(128 + status.signal()?)).unwrap_or(1) as u8
 }

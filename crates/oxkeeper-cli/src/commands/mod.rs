@@ -1,4 +1,4 @@
-//! One file for each command: its row of the table, and what it does.
+//! One file per command, with its table entry and its implementation.
 
 pub mod add_auth;
 pub mod add_watch;

@@ -1,4 +1,4 @@
-//! `output`: the form of answers.
+//! `output`: selects the output format.
 
 use crate::arguments::Arguments;
 use crate::command::{Command, Needs};

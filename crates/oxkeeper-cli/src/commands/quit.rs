@@ -11,7 +11,7 @@ pub const COMMAND: Command = Command {
     ..Command::zkcli("quit", |shell, arguments, _| Box::pin(run(shell, arguments)))
 };
 
-/// As the shells of systems call it, and the reference from 3.10 on.
+/// The name in Unix shells, and in ZooKeeper from 3.10.
 pub const EXIT: Command =
     Command { name: "exit", origin: Origin::Ours, about: "Same as quit", examples: &[], ..COMMAND };
 

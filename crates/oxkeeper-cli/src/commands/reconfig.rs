@@ -1,4 +1,4 @@
-//! `reconfig`: other members of the ensemble.
+//! `reconfig`: changes the ensemble's membership.
 
 use crate::arguments::{Arguments, CommandOption, Takes};
 use crate::command::Command;
@@ -29,7 +29,7 @@ pub const COMMAND: Command = Command {
 async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
     let change = Change::read(&arguments)?;
     let client = shell.client();
-    // The reference's messages name no path here.
+    // ZooKeeper's messages name no path here.
     let answer = match &change.members {
         Some(members) => client.reconfig_to(members, change.version).await,
         None => client.reconfig(change.joining.as_deref(), change.leaving.as_deref(), change.version).await,
@@ -42,12 +42,12 @@ async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
     Ok(())
 }
 
-/// What is to be changed: all members, or some that join and leave.
+/// The change: a whole membership, or joining and leaving members.
 struct Change {
     members: Option<String>,
     joining: Option<String>,
     leaving: Option<String>,
-    /// Of the configuration that this is meant for; -1 for any.
+    /// The expected configuration version; -1 matches any.
     version: i64,
 }
 

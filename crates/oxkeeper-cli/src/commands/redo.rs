@@ -1,4 +1,4 @@
-//! `redo`: a line of the history once more.
+//! `redo`: repeats a command from the history.
 
 use crate::arguments::Arguments;
 use crate::command::{Command, Needs, Table};

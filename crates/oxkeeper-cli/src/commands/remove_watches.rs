@@ -1,4 +1,4 @@
-//! `removewatches`: watches that are no more.
+//! `removewatches`: removes watches.
 
 use crate::arguments::{Arguments, CommandOption, Takes};
 use crate::command::Command;
@@ -25,10 +25,10 @@ pub const COMMAND: Command = Command {
     ..Command::zkcli("removewatches", |shell, arguments, _| Box::pin(run(shell, arguments)))
 };
 
-/// All watches, whatever they are on.
+/// The watcher type that matches all watches.
 const ANY: i32 = 3;
 
-/// The first option that is given counts: its number in the protocol, and what it takes away.
+/// Each option with its watcher type and the kinds that it removes. The first one given applies.
 const TYPES: &[(&str, i32, &[WatchKind])] = &[
     ("c", 1, &[WatchKind::Child]),
     ("d", 2, &[WatchKind::Data, WatchKind::Exist]),
@@ -36,7 +36,7 @@ const TYPES: &[(&str, i32, &[WatchKind])] = &[
     ("r", 5, &[WatchKind::Recursive]),
 ];
 
-/// What is told of watches that were taken away.
+/// The events printed for removed watches.
 const EVENTS: &[(&str, &[WatchKind])] = &[
     ("ChildWatchRemoved", &[WatchKind::Child]),
     ("DataWatchRemoved", &[WatchKind::Data, WatchKind::Exist]),

@@ -1,4 +1,4 @@
-//! `set`: other data for a node.
+//! `set`: replaces a node's data.
 
 use crate::arguments::{Arguments, CommandOption, Takes};
 use crate::command::Command;
@@ -41,7 +41,7 @@ async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
     Ok(())
 }
 
-/// What is behind the path: text, base64 of any bytes, a file, or standard input.
+/// The value: text, Base64, a file or standard input.
 pub fn data(shell: &Shell, arguments: &Arguments) -> Result<Vec<u8>, Failure> {
     let given = arguments.get(1).expect("it has data");
     match given.strip_prefix('@') {

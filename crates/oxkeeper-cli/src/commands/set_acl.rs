@@ -1,4 +1,4 @@
-//! `setAcl`: who may do what with a node from now on.
+//! `setAcl`: replaces a node's ACL.
 
 use crate::acl;
 use crate::arguments::{Arguments, CommandOption, Takes};
@@ -43,7 +43,7 @@ async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
     Ok(())
 }
 
-/// Goes on behind a node that refuses it, and fails in the end.
+/// Continues after a node that rejects the change, and fails at the end.
 async fn below(shell: &Shell, path: &str, acl: &[Acl], version: i32) -> Outcome {
     let mut refused = 0;
     visit(shell.client(), path, false, async |node: &str| {

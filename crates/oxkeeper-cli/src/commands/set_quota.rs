@@ -31,7 +31,7 @@ pub const COMMAND: Command = Command {
     ..Command::zkcli("setquota", |shell, arguments, _| Box::pin(run(shell, arguments)))
 };
 
-/// Of a quota before its first limit, and of one that the server has not counted yet.
+/// The text of a quota without limits, and of usage that the server has not counted yet.
 const UNLIMITED: &[u8] = b"count=-1,bytes=-1=;byteHardLimit=-1;countHardLimit=-1";
 const NOTHING_USED: &[u8] = b"count=0,bytes=0";
 
@@ -110,7 +110,7 @@ impl Limit {
             .into_iter()
             .find_map(|(option, set, counts)| Some((arguments.value(option)?, set, counts)))
             .expect("one of them is required");
-        // A number of nodes is an int for the reference.
+        // A number of nodes is an int for ZooKeeper.
         let value = text.parse::<i64>().ok().filter(|value| !counts || i32::try_from(*value).is_ok());
         match value {
             None if shell.is_interactive || shell.is_native_command() => {
@@ -128,7 +128,7 @@ impl Limit {
     }
 }
 
-/// There is one quota on the way from the root to any node.
+/// A path from the root may cross only one quota.
 async fn check_relatives(root: &Client, full: &str, path: &str) -> Outcome {
     let mut ancestor = parent(full);
     while let Some(above) = ancestor.filter(|above| *above != "/") {
@@ -169,7 +169,7 @@ fn made(answer: Result<String, ClientError>, node: &str) -> Outcome {
     }
 }
 
-/// Says where more is used already than is allowed.
+/// Warns if the usage already exceeds a limit.
 fn warn(shell: &Shell, limits: &StatsTrack, used: &StatsTrack) {
     let exceeds = |soft: i64, hard: i64, used: i64| (soft > -1 && soft < used) || (hard > -1 && hard < used);
     if exceeds(limits.count(), limits.count_hard_limit(), used.count()) {

@@ -180,15 +180,15 @@ fn requests_per_second(report: &Report, at: usize, before: Option<&[Report]>) ->
     before?.get(at)?.requests_per_second(report)
 }
 
-/// Transactions that a server lacks of the newest. Of another epoch than that, it lacks at least what that one has.
+/// How many transactions a server lags. In an older epoch, it lacks at least those of the newest epoch.
 fn behind(answer: &Answer, reports: &[Report]) -> i64 {
     let zxids = reports.iter().filter_map(|report| report.answer.as_ref().ok()).map(|answer| answer.zxid);
     let (zxid, newest) = (answer.zxid, zxids.max().unwrap_or(answer.zxid));
     if zxid >> 32 == newest >> 32 { newest - zxid } else { newest & 0xffff_ffff }
 }
 
-/// Cells below each other; a row with fewer is text that ends it. Columns for which `width_max` leaves no room follow in tables below, each
-/// of which begins with the first column.
+/// Aligns the cells; a shorter row ends in free text. Columns beyond `width_max` continue in further tables, each of
+/// which repeats the first column.
 fn columns(colours: Colours, rows: &[Vec<String>], gap: &str, width_max: usize) -> String {
     let is_full = |row: &&Vec<String>| row.len() == rows[0].len();
     let width = |at: usize| rows.iter().filter(is_full).map(|row| row[at].chars().count()).max().unwrap_or(0);

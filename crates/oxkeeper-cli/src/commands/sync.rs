@@ -1,4 +1,4 @@
-//! `sync`: a server that has caught up.
+//! `sync`: waits until the server has caught up.
 
 use crate::arguments::{Arguments, CommandOption, Takes};
 use crate::command::Command;

@@ -1,4 +1,4 @@
-//! `tree`: a subtree drawn as one.
+//! `tree`: draws a subtree.
 
 use crate::arguments::{Arguments, CommandOption, Takes};
 use crate::command::Command;
@@ -27,7 +27,7 @@ async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
     let depth_max = arguments.value("d").map(|text| number("-d", text)).transpose()?;
     let reads = Reads { depth_max: depth_max.map(|levels: u32| levels as usize), ..Reads::default() };
     let mut walk = Walk::new(shell.client(), &path, reads);
-    // Whether the node at each level has siblings to come: its line goes on beside what is below it.
+    // For each level, whether its node has later siblings, so that its vertical line continues.
     let mut lines: Vec<bool> = Vec::new();
     while let Some(node) = walk.next().await.map_err(|error| failed(shell.client(), error))? {
         let mut text = String::new();

@@ -1,4 +1,4 @@
-//! `version`: which shell this is.
+//! `version`: prints the shell's version.
 
 use crate::arguments::{Arguments, Takes};
 use crate::command::Command;

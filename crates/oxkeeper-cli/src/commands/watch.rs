@@ -1,4 +1,4 @@
-//! `watch`: changes as they come.
+//! `watch`: prints changes as they happen.
 
 use crate::arguments::{Arguments, CommandOption, Takes};
 use crate::command::Command;
@@ -26,7 +26,7 @@ pub const COMMAND: Command = Command {
     ..Command::extension("watch", |shell, arguments, _| Box::pin(run(shell, arguments)))
 };
 
-/// Keeps the shell from telling the same events in its own way; also when the command is given up.
+/// Stops the shell from printing the same events itself, until the command ends or is cancelled.
 struct Quiet(Printer, bool);
 
 impl Quiet {
@@ -50,7 +50,7 @@ async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
     let client = shell.client();
     let watch = if arguments.has("R") { client.watch(&path).recursive() } else { client.watch(&path).children() };
     let mut changes = watch.await.map_err(|error| failed(client, error))?;
-    // Whoever waits for the first change may make it from here on.
+    // A script may start making changes once it sees this line.
     shell.printer.err(&format!("watching {path}"));
     let mut count = 0;
     while count_max.is_none_or(|max| count < max) {

@@ -1,4 +1,4 @@
-//! What the editor asks while somebody types: candidates for the word at the cursor, a hint behind it, colours.
+//! Line editor callbacks: completions for the word at the cursor, hints and colours.
 
 use super::names::Names;
 use super::typed::{Typed, typed};
@@ -16,7 +16,7 @@ use rustyline::{CompletionType, Context, GraphemeClusterMode, Result};
 use std::borrow::Cow;
 use std::cell::{Cell, RefCell};
 
-/// Names of one directory that are offered one by one. Of more, the rest is one entry that says how many.
+/// The limit on completions from one parent. One further entry counts the rest.
 const OFFERED_MAX: usize = 500;
 
 pub struct Helper {
@@ -24,11 +24,11 @@ pub struct Helper {
     directory: String,
     colours: Colours,
     history: HistoryHinter,
-    /// Something was typed on the line of now.
+    /// The current line is not empty.
     has_text: Cell<bool>,
     /// Columns that the prompt takes.
     prompt_width: usize,
-    /// Rows that the line of now takes beyond its first.
+    /// The rows that the current line takes beyond its first.
     more_rows: Cell<usize>,
     /// The candidate that is written last when all are shown.
     last_shown: RefCell<String>,
@@ -39,7 +39,7 @@ fn width(text: &str) -> usize {
     GraphemeClusterMode::from_env().width(text).into()
 }
 
-/// How wide the window is: the editor, too, takes it for so wide where it does not say.
+/// The terminal's width, with the editor's default if it is unknown.
 fn columns() -> usize {
     terminal::columns().unwrap_or(80)
 }
@@ -57,7 +57,7 @@ impl Helper {
             last_shown: RefCell::default(),
         }
     }
-    /// A new line, with the session and the directory of now.
+    /// Starts a new line, with the current session and directory.
     pub fn begin(&mut self, client: &Client, directory: &str, prompt: &str) {
         self.prompt_width = width(prompt);
         self.names.follow(client);
@@ -68,7 +68,7 @@ impl Helper {
         self.has_text.get()
     }
 
-    /// Names below what is typed of a path so far.
+    /// The completions of a partial path.
     fn paths(&self, typed: &Typed) -> Vec<Pair> {
         let (dir, prefix) = match typed.word.rfind('/') {
             Some(slash) => typed.word.split_at(slash + 1),
@@ -78,7 +78,7 @@ impl Helper {
         let Some(names) = self.names.below(&full) else { return Vec::new() };
         let range = beginning_with(&names, prefix);
         if let [name] = range {
-            // A node that has children is a step on the way, any other is the end of the word.
+            // A node with children continues the path; any other ends the word.
             let word = format!("{dir}{name}");
             let replacement = if self.names.has_children(&paths::join(&full, name)) {
                 open(&format!("{word}/"))
@@ -91,20 +91,20 @@ impl Helper {
     }
 }
 
-/// The names of a sorted list that begin so.
+/// The names with this prefix, from a sorted list.
 fn beginning_with<'a>(names: &'a [String], prefix: &str) -> &'a [String] {
     let from = names.partition_point(|name| name.as_str() < prefix);
     let count = names[from..].partition_point(|name| name.starts_with(prefix));
     &names[from..from + count]
 }
 
-/// A word that goes on: its quote, if it needs one, stays open.
+/// An unfinished word. Its quote, if it needs one, stays open.
 fn open(word: &str) -> String {
     let whole = quoted(word);
     if whole == word { whole } else { whole[..whole.len() - 1].to_owned() }
 }
 
-/// All begin with the same quote if any needs one: what they have in common is put into the line.
+/// If any candidate needs a quote, all get the same one, because their common prefix is inserted into the line.
 fn offered(dir: &str, names: &[String]) -> Vec<Pair> {
     let words: Vec<String> =
         names.iter().take(OFFERED_MAX).chain(names.last()).map(|name| format!("{dir}{name}")).collect();
@@ -132,7 +132,7 @@ fn offered(dir: &str, names: &[String]) -> Vec<Pair> {
     pairs
 }
 
-/// Whether the word at this place of a command is a path, by its usage.
+/// Whether the argument at this position is a path, according to the command's usage.
 fn takes_path(command: &Command, typed: &Typed) -> bool {
     let at = typed.words.iter().skip(1).filter(|word| !word.starts_with('-')).count();
     let mut depth = 0;
@@ -201,7 +201,7 @@ impl Helper {
         if pos < line.len() || line.is_empty() {
             return None;
         }
-        // Behind the name of a command stands what it takes; behind more, the last line that began so.
+        // After a command's name, hint at its usage; later, at the last history line with this prefix.
         if let Some(command) = line.strip_suffix(' ').and_then(|name| COMMANDS.find(name)) {
             return Some(command.usage.to_owned()).filter(|usage| !usage.is_empty());
         }
@@ -226,8 +226,8 @@ impl Highlighter for Helper {
     fn highlight_hint<'h>(&self, hint: &'h str) -> Cow<'h, str> {
         self.colours.paint(Colour::Grey, hint).into()
     }
-    /// rustyline 19.0.0 writes the line again over the end of the list, over as many rows as the line takes beyond its first: here they
-    /// are, empty.
+    /// rustyline 19.0.0 redraws the line over the end of the list, covering as many rows as the line takes beyond its
+    /// first. Empty rows make room for that.
     fn highlight_candidate<'c>(&self, candidate: &'c str, _: CompletionType) -> Cow<'c, str> {
         match self.more_rows.get() {
             rows @ 1.. if *self.last_shown.borrow() == candidate => format!("{candidate}{}", "\n".repeat(rows)).into(),

@@ -1,4 +1,4 @@
-//! The line editor of a terminal: history between runs, completion, hints, colours. Without a terminal nothing of it is there.
+//! The terminal's line editor: persistent history, completion, hints and colours. It is not used without a terminal.
 
 mod complete;
 mod names;
@@ -20,10 +20,10 @@ use std::{env, fs};
 
 /// Lines that are kept between runs.
 const HISTORY_MAX: usize = 10_000;
-/// More candidates than this are shown only to who says yes.
+/// More candidates than this are shown only after a confirmation.
 const CANDIDATES_SHOWN: usize = 100;
 
-/// Reads and runs lines until the user leaves. `Err` says why there is no editor here.
+/// Reads and runs lines until the user leaves. An error means that the editor is unavailable.
 pub fn read_lines(shell: &mut Shell) -> Result<(), String> {
     let config = Config::builder()
         .completion_type(CompletionType::List)
@@ -33,14 +33,14 @@ pub fn read_lines(shell: &mut Shell) -> Result<(), String> {
         .map_err(|error| error.to_string())?
         .history_ignore_space(true)
         .auto_add_history(false)
-        // Whether there are colours is our own question; see `Colours`.
+        // `Colours` decides whether to use colours.
         .color_mode(ColorMode::Forced)
         .build();
     let mut editor: Editor<Helper, FileHistory> = Editor::with_config(config).map_err(|error| error.to_string())?;
     shell.is_interactive = true;
     let mut history = history_file();
     if let Some(file) = &history {
-        // The first time there is none.
+        // The file is missing on the first run.
         let _ = editor.load_history(file);
     }
     let colours = Colours::of_output();
@@ -72,7 +72,7 @@ pub fn read_lines(shell: &mut Shell) -> Result<(), String> {
     Ok(())
 }
 
-/// Runs a line; Ctrl-C gives it up, and the shell goes on.
+/// Runs a line. Ctrl-C cancels it without ending the shell.
 fn run(shell: &mut Shell, line: &str) {
     let runtime = shell.runtime().clone();
     let is_done = runtime.block_on(async {
@@ -93,7 +93,7 @@ fn run(shell: &mut Shell, line: &str) {
 }
 
 fn remember(editor: &mut Editor<Helper, FileHistory>, line: &str, file: Option<&PathBuf>) -> rustyline::Result<()> {
-    // Passwords are no business of a file.
+    // Passwords must not be written to the history file.
     if line.trim_start().starts_with("addauth") || line.trim().is_empty() {
         return Ok(());
     }

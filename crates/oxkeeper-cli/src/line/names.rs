@@ -1,5 +1,5 @@
-//! The children of nodes while somebody types: answered at once, or the next time. A directory of a million names is read once, in the
-//! background, and kept while it is the same.
+//! Child names for completion, returned at once or on the next key press. A large listing is read once, in the
+//! background, and cached while it is unchanged.
 
 use oxkeeper_client::{Client, Zxid};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -7,14 +7,14 @@ use std::time::Duration;
 use tokio::runtime::Handle;
 use tokio::time::timeout;
 
-/// How long a key may go without an answer.
+/// How long a key press waits for a listing.
 const PATIENCE: Duration = Duration::from_millis(400);
-/// Directories that are remembered.
+/// The number of cached listings.
 const KEPT: usize = 8;
 
 struct Directory {
     path: String,
-    /// Of its last change.
+    /// The zxid of its last change.
     pzxid: Zxid,
     names: Arc<Vec<String>>,
 }
@@ -24,7 +24,7 @@ pub struct Names {
     pub client: Client,
     runtime: Handle,
     known: Arc<Mutex<Vec<Directory>>>,
-    /// One asks at a time: whoever presses the key again waits for the same answer.
+    /// Serialises requests, so that a repeated key press waits for the same response.
     turn: Arc<tokio::sync::Mutex<()>>,
 }
 
@@ -33,7 +33,7 @@ impl Names {
         Names { client, runtime, known: Arc::default(), turn: Arc::default() }
     }
 
-    /// Another session may be with other servers: what was known is forgotten.
+    /// Clears the cache if the session has changed, since it may be with another ensemble.
     pub fn follow(&mut self, client: &Client) {
         if self.client.session() != client.session() || self.client.chroot() != client.chroot() {
             self.known = Arc::default();
@@ -41,10 +41,10 @@ impl Names {
         self.client = client.clone();
     }
 
-    /// The names below a path, sorted. `None` where there is no such node, or no answer yet: then they may be there the next time.
+    /// The sorted children of a path. `None` if the node does not exist, or its listing has not arrived yet.
     pub fn below(&self, path: &str) -> Option<Arc<Vec<String>>> {
         let (names, path) = (self.clone(), path.to_owned());
-        // It goes on when nobody waits any more.
+        // The request continues after the wait times out.
         let asked = self.runtime.spawn(async move { names.ask(path).await });
         self.runtime.block_on(async { timeout(PATIENCE, asked).await }).ok()?.ok()?
     }

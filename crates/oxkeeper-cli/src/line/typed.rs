@@ -16,7 +16,7 @@ pub struct Typed {
 pub fn typed(line: &str) -> Typed {
     let mut rest = line.trim_start_matches(is_blank);
     while let Some((_, after)) = words::first(rest) {
-        // What reaches the cursor is being typed still, unless its second quote is there.
+        // A word that reaches the cursor is unfinished, unless its quote is closed.
         if after.is_empty() && !rest.starts_with(['"', '\'']) && !rest.starts_with("$'") {
             break;
         }

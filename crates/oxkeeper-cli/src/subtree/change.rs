@@ -1,4 +1,4 @@
-//! [`Changes`]: makes a subtree hold given entries, or only tells what that would change.
+//! [`Changes`]: writes entries into a subtree, or reports what that would change.
 
 use super::access::{self, Access};
 use super::entry::{Entry, place};
@@ -8,12 +8,12 @@ use super::walk::answered;
 use crate::failure::{Failure, Outcome};
 use oxkeeper_client::{Acl, Client, ClientError, ErrorCode, Stat};
 
-/// Entries whose places are read, and then written, together.
+/// The number of entries that are read, and then written, together.
 pub const PAGE: usize = 128;
-/// Bytes that wait for the answers of one page at most, but for a single entry.
+/// The limit on the bytes in flight for one page, unless it has a single entry.
 pub const PAGE_BYTES: usize = 8 << 20;
 
-/// What an entry did, or would do, at its place.
+/// What an entry has changed, or would change.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Change {
     Create { bytes: usize },

@@ -9,7 +9,7 @@ use crate::failure::Failure;
 use crate::progress::Progress;
 use crate::signals::Signals;
 
-/// Everything of a node that can be had again elsewhere.
+/// Everything about a node that can be copied.
 pub const WHOLE: Reads = Reads { data: true, acl: true, all: true, users_only: true, depth_max: None };
 
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]

@@ -7,7 +7,7 @@ use crate::progress::Progress;
 use oxkeeper_client::{Client, ClientError};
 use std::cmp::Ordering;
 
-/// One node that is not the same on both sides. `path` is below the roots.
+/// A node that differs between the sides. `path` is relative to the roots.
 #[derive(Debug)]
 pub enum Difference {
     OnlyLeft(String),
@@ -39,7 +39,7 @@ impl Side {
         }
         Ok(())
     }
-    /// Where the next node stands below the root.
+    /// The next node's path, relative to the root.
     fn place(&self) -> Option<&str> {
         self.next.as_ref().map(|node| below(&self.root, &node.path))
     }
@@ -61,7 +61,7 @@ impl Diff {
         Diff { left: Side::new(left.0, left.1, progress), right: Side::new(right.0, right.1, progress), waiting: None }
     }
 
-    /// The next difference, in the order of paths; `None` behind the last.
+    /// The next difference in path order, or `None` at the end.
     pub async fn next(&mut self) -> Result<Option<Difference>, ClientError> {
         if let Some(waiting) = self.waiting.take() {
             return Ok(Some(waiting));

@@ -1,6 +1,6 @@
-//! Whole subtrees over a client: walking, searching, summing up, comparing, copying, and the JSON that `export -R` writes.
+//! Operations on whole subtrees: walking, searching, summing, comparing, copying, and the JSON of `export -R`.
 //!
-//! Gives data and knows nothing of commands, options and terminals.
+//! They return data, and know nothing of commands, options or terminals.
 
 mod access;
 pub mod change;

@@ -8,7 +8,7 @@ use std::collections::BinaryHeap;
 /// Which names are wanted.
 pub struct NamePattern {
     regex: Regex,
-    /// The pattern has a slash: it speaks of paths.
+    /// The pattern contains a slash, so it matches whole paths.
     of_path: bool,
 }
 
@@ -43,16 +43,16 @@ pub enum Hit {
         number: usize,
         text: String,
     },
-    /// In data that is no text.
+    /// A match in binary data.
     Binary,
 }
 
-/// A regular expression, or why it is none.
+/// Compiles a regular expression.
 pub fn expression(text: &str, ignore_case: bool) -> Result<Regex, String> {
     RegexBuilder::new(text).case_insensitive(ignore_case).build().map_err(|error| error.to_string())
 }
 
-/// The lines that match; for data that is no text, whether any does.
+/// The matching lines, or for binary data whether there is a match.
 pub fn hits(data: &[u8], wanted: &Regex) -> Vec<Hit> {
     match std::str::from_utf8(data) {
         Ok(text) if !text.contains('\0') => text
@@ -68,7 +68,7 @@ pub fn hits(data: &[u8], wanted: &Regex) -> Vec<Hit> {
     }
 }
 
-/// The nodes with the greatest measure, at most so many.
+/// The top N nodes by some measure.
 pub struct Greatest {
     count: usize,
     kept: BinaryHeap<Reverse<(i64, Reverse<String>)>>,

@@ -1,4 +1,4 @@
-//! How much stands below each node of a level: `du`.
+//! Node counts and sizes per subtree, for `du`.
 
 use super::walk::Node;
 
@@ -13,7 +13,7 @@ pub struct Usage {
 /// Sums up nodes in the order of a walk. A subtree is complete as soon as the walk has left it, so one of each level is kept.
 #[derive(Default)]
 pub struct Sums {
-    /// How far down subtrees are told one by one.
+    /// The depth down to which subtrees are reported.
     depth: usize,
     open: Vec<Usage>,
 }
@@ -23,7 +23,7 @@ impl Sums {
         Sums { depth, open: Vec::new() }
     }
 
-    /// Takes the next node, and gives the subtrees that are complete with it, the deepest first. Nodes without children are none.
+    /// Adds the next node, and returns the subtrees that it completes, deepest first. Leaves do not count as subtrees.
     pub fn add(&mut self, node: &Node) -> Vec<Usage> {
         let mut complete = self.close_to(node.depth);
         if node.depth <= self.depth {
@@ -36,7 +36,7 @@ impl Sums {
         complete
     }
 
-    /// What is open still: the last of it is the whole.
+    /// Returns the subtrees that are still open. The last is the whole tree.
     pub fn finish(mut self) -> Vec<Usage> {
         let mut complete = self.close_to(0);
         let whole = complete.pop();

@@ -1,6 +1,6 @@
-//! [`Walk`]: every node of a subtree, parents first and siblings by name, read in pages of requests that are under way together.
+//! [`Walk`]: visits every node of a subtree, parents first and siblings by name, with pipelined requests.
 //!
-//! What is kept is bounded but for the names of one directory at each level: the protocol has no way to ask for a part of them.
+//! Memory is bounded, except for one list of child names per level, because the protocol cannot page them.
 
 use super::entry::{self, Entry};
 use crate::progress::Progress;
@@ -9,14 +9,14 @@ use oxkeeper_types::path as paths;
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-/// Nodes that are asked for together, and where data comes with them, which may be a mebibyte each.
+/// Nodes per batch, and per batch with data, which may be a mebibyte each.
 const PAGE: usize = 256;
 const DATA_PAGE: usize = 64;
-/// Nodes that are read and not given yet, and entries of the queue that are looked at for more.
+/// The limit on nodes that are read ahead, and on the queue entries that are scanned for more.
 const READY_MAX: usize = 1024;
-/// Names of children that are asked for together, where it is more than one directory.
+/// The limit on child names per batch, if it covers several parents.
 const NAMES_MAX: usize = 20_000;
-/// Data that may wait in nodes that are read and not given yet.
+/// The limit on the data of nodes that are read ahead.
 const BYTES_MAX: usize = 16 << 20;
 
 /// What is read of each node besides its stat.
@@ -26,7 +26,7 @@ pub struct Reads {
     pub acl: bool,
     /// A node that may not be read is an error. Otherwise it is listed in [`Walk::denied`].
     pub all: bool,
-    /// Leaves out what the server keeps about itself below `/zookeeper`, where the walk begins at the root.
+    /// Skips the system nodes below `/zookeeper` if the walk begins at the root.
     pub users_only: bool,
     /// Nodes further down than this below the first are left out.
     pub depth_max: Option<usize>,
@@ -37,7 +37,7 @@ pub struct Node {
     pub path: String,
     /// 0 for the first.
     pub depth: usize,
-    /// No sibling comes behind it.
+    /// It has no later sibling.
     pub is_last: bool,
     /// Only the name is known, because the client lacks READ permission. The stat is all zeros.
     pub is_denied: bool,
@@ -91,7 +91,7 @@ pub struct Walk {
     client: Client,
     reads: Reads,
     queue: VecDeque<Item>,
-    /// How many nodes may be asked for together, by the size of the largest so far.
+    /// The batch size, adapted to the largest node so far.
     page: usize,
     progress: Progress,
     /// The nodes that the client may not read. The walk does not descend into them.
@@ -99,7 +99,7 @@ pub struct Walk {
 }
 
 impl Walk {
-    /// From `root` on, which must be there.
+    /// Starts at `root`, which must exist.
     pub fn new(client: &Client, root: &str, reads: Reads) -> Walk {
         let parent = paths::parent(root).unwrap_or("/").into();
         let first = Item::Names { parent, depth: 0, names: vec![paths::name(root).to_owned()] };
@@ -120,8 +120,8 @@ impl Walk {
         Walk { progress: progress.clone(), ..self }
     }
 
-    /// The next node; `None` behind the last. What comes and goes meanwhile may be in it or not. When the future is dropped, nodes may be
-    /// missing from what follows.
+    /// The next node, or `None` at the end. Nodes that are created or deleted meanwhile may be missed. Not cancel safe:
+    /// dropping the future may skip nodes.
     pub async fn next(&mut self) -> Result<Option<Node>, ClientError> {
         loop {
             match self.queue.front() {
@@ -249,7 +249,7 @@ impl Walk {
         Ok(Some(node))
     }
 
-    /// An error that ends nothing: a node that has gone, or one that others may read.
+    /// Tolerates a node that was deleted, or that the client may not read.
     fn refused(&mut self, path: &str, error: ClientError) -> Result<(), ClientError> {
         if error.is(ErrorCode::NoNode) {
             return Ok(());
@@ -277,12 +277,12 @@ async fn fill(client: &Client, node: &mut Node, asked: Asked) -> Result<(), Clie
     Ok(())
 }
 
-/// What the server says where there is no such node.
+/// The server's error for a missing node.
 pub fn missing(path: String) -> ClientError {
     ClientError::Server { code: ErrorCode::NoNode.number(), op: OpCode::Exists, path, zxid: Zxid(0) }
 }
 
-/// The answer to a read that is under way; asked again where the connection was lost.
+/// Awaits a read, and retries it after a connection loss.
 pub async fn answered<T>(request: Request<T>, again: impl FnMut() -> Request<T>) -> Result<T, ClientError> {
     match request.await {
         Err(ClientError::ConnectionLost { .. }) => retry(again).await,
