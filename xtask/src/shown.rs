@@ -136,7 +136,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_helper_beside_a_test_is_no_test() {
+    fn a_helper_function_is_not_a_test() {
         let text = "fn helper() {\n}\n#[test]\n#[should_panic]\nfn it_holds() {\n    helper();\n}\nfn another() {\n}\n";
         assert!(is_test(text, "it_holds"));
         assert!(!is_test(text, "helper"));
@@ -145,7 +145,7 @@ mod tests {
     }
 
     #[test]
-    fn checks_are_known_by_their_names_and_not_by_what_they_say() {
+    fn checks_are_identified_by_name_only() {
         let text =
             "@check(\"bad version\")\ndef f():\n    demand(\"imok\")\n= quotas\n> setquota\n    {\"lock\", lock},\n";
         assert_eq!(checks(text), BTreeSet::from(["bad version", "= quotas", "lock"]));

@@ -126,7 +126,7 @@ mod tests {
     }
 
     #[test]
-    fn options_stand_anywhere_share_a_hyphen_and_hold_their_values() {
+    fn parses_interleaved_combined_and_attached_options() {
         let s = || ("s", None);
         let v = |value: &str| ("v", Some(value.to_string()));
         for (line, words, options) in [
@@ -141,7 +141,7 @@ mod tests {
     }
 
     #[test]
-    fn refusals_have_the_texts_of_the_reference() {
+    fn parse_errors_match_zookeepers_texts() {
         for (line, text) in [
             ("-x", "UnrecognizedOptionException: Unrecognized option: -x"),
             ("-sx /a", "UnrecognizedOptionException: Unrecognized option: -sx"),

@@ -167,7 +167,7 @@ mod tests {
     }
 
     #[test]
-    fn codes_have_the_texts_of_the_reference() {
+    fn error_codes_match_zookeepers_texts() {
         let said = |code: ErrorCode, path: &str| {
             let error =
                 ClientError::Server { code: code.number(), op: OpCode::SetData, path: "/app/a".into(), zxid: Zxid(1) };

@@ -208,7 +208,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_wrong_is_said_with_what_was_expected() {
+    fn invalid_options_name_the_expected_value() {
         for (words, said) in [
             (vec!["-server"], "Error: no argument found for option -server; expected HOST:PORT"),
             (vec!["-timeout", "soon"], "-timeout soon: expected milliseconds"),

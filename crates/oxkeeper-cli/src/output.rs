@@ -203,7 +203,7 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_is_one_object_and_rows_are_one_each() {
+    fn json_has_one_object_per_result_or_row() {
         let mut answer = Answer::new(Output::Json);
         answer.line("Connecting");
         answer.begin();
@@ -216,7 +216,7 @@ mod tests {
     }
 
     #[test]
-    fn rows_are_a_table_with_a_head() {
+    fn rows_form_a_table_with_a_header() {
         let mut answer = Answer::new(Output::Table);
         assert_eq!(answer.row(Fields::new().with("path", "/a").with("bytes", 3)), None);
         let text = answer.end().unwrap();

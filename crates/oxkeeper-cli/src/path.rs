@@ -19,7 +19,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn words_are_below_the_directory_unless_they_begin_at_the_root() {
+    fn resolves_relative_paths() {
         for (directory, word, due) in [
             ("/", "a", "/a"),
             ("/a", "b c", "/a/b c"),

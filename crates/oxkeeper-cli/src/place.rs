@@ -39,7 +39,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn another_ensemble_is_told_by_its_ports() {
+    fn a_port_marks_a_path_in_another_ensemble() {
         assert_eq!(elsewhere("h:2181,g:2182/a/b"), Some(("h:2181,g:2182", "/a/b")));
         for word in ["/a:1/b", "a/b", "a:x/b", "h:2181", ",/a"] {
             assert_eq!(elsewhere(word), None, "{word}");

@@ -122,7 +122,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn srvr_is_read_and_what_is_none_is_not() {
+    fn parses_srvr_output_and_rejects_other_text() {
         let text = "Zookeeper version: 3.9.5-abc, built on 2026-01-01 00:00 UTC\nLatency min/avg/max: 0/0.5/12\nReceived: 10\n\
                     Sent: 9\nConnections: 2\nOutstanding: 0\nZxid: 0x10000000a\nMode: follower\nNode count: 7\n";
         let due = Answer {

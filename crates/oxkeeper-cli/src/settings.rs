@@ -170,7 +170,7 @@ mod tests {
     }
 
     #[test]
-    fn only_properties_are_taken_from_flags_of_a_java_machine() {
+    fn only_properties_are_taken_from_jvm_flags() {
         let properties = of("-Xmx256m -Dzookeeper.request.timeout=5000 -Djute.maxbuffer=4194304 -server");
         let expected = [(REQUEST_TIMEOUT, "5000"), (MAX_BUFFER, "4194304")];
         assert_eq!(properties.values, expected.map(|(key, value)| (key.to_string(), value.to_string())).into());
@@ -178,7 +178,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_done_is_refused_or_said() {
+    fn unsupported_properties_fail_or_warn() {
         let refusal = |flags| of(flags).builder().map(drop).expect_err("it is refused").message;
         assert!(refusal("-Djute.maxbuffer=1MB").starts_with("jute.maxbuffer=1MB: expected a whole number"));
         assert!(

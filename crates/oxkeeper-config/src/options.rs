@@ -300,7 +300,7 @@ mod tests {
     use std::collections::BTreeSet;
 
     #[test]
-    fn every_name_and_property_stands_once() {
+    fn names_and_properties_are_unique() {
         let mut seen = BTreeSet::new();
         for row in all() {
             assert!(seen.insert(row.name.to_string()), "{} stands twice", row.name);
@@ -312,7 +312,7 @@ mod tests {
     }
 
     #[test]
-    fn every_default_is_allowed_and_every_row_says_what_it_does() {
+    fn every_key_has_a_valid_default_and_a_description() {
         for row in all() {
             if let Kind::Int { min, max, default: Some(default), .. } = row.kind {
                 assert!((min..=max).contains(&default), "{}: default {default} outside {min}..={max}", row.name);

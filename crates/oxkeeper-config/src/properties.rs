@@ -170,7 +170,7 @@ mod tests {
     }
 
     #[test]
-    fn escapes_are_taken_away() {
+    fn escapes_are_resolved() {
         check(
             "a\\=b\\ c=\\tx\\u0041\\ud83d\\ude00\\q\\:\ndataDir=C:\\\\data",
             &[("a=b c", "xA\u{1f600}q:", 1), ("dataDir", "C:\\data", 2)],

@@ -155,7 +155,7 @@ mod tests {
 
     /// Kubernetes operators compare these lines byte for byte, and would otherwise reconfigure for ever.
     #[test]
-    fn a_member_that_says_everything_keeps_its_text() {
+    fn a_complete_member_line_keeps_its_text() {
         let lines = "server.1=zk-0.zk-nodes.default.svc:2888:3888:participant;127.0.0.1:12181\n\
                      server.2=0.0.0.0:2888:3888:participant;127.0.0.1:12181\n\
                      server.3=ZK-2.example.:2888:3888:observer;0.0.0.0:2181";

@@ -66,7 +66,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn frames_are_cut_where_their_length_says() {
+    fn frames_are_split_by_their_length() {
         let mut out = Vec::new();
         append(&mut out, |b| b.extend_from_slice(b"abc"));
         out.extend_from_slice(b"rest");

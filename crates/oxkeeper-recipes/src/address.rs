@@ -28,7 +28,7 @@ mod tests {
     use std::net::IpAddr;
 
     #[test]
-    fn what_a_node_says_is_an_address_or_nothing() {
+    fn default_data_is_an_address_or_empty() {
         let text = String::from_utf8(local()).unwrap();
         assert!(text.is_empty() || text.parse::<IpAddr>().is_ok_and(|address| !address.is_unspecified()), "{text}");
     }

@@ -90,7 +90,7 @@ mod tests {
     }
 
     #[test]
-    fn readers_wait_for_the_last_writer_before_them_and_writers_for_whoever_is_before_them() {
+    fn readers_wait_for_the_previous_writer_and_writers_for_their_predecessor() {
         let kinds = [READ, WRITE, READ, WRITE, READ, READ];
         let line = in_order((0..).zip(kinds).map(|(n, kind)| format!("x{kind}{n:010}")).collect());
         let waits = [0, 2, 4, 5].map(|at| Rule::NoWriterBefore.who_goes_first(&line, at));
@@ -104,7 +104,7 @@ mod tests {
     }
 
     #[test]
-    fn names_without_ten_digits_are_nobodys() {
+    fn names_without_a_sequence_number_are_ignored() {
         for name in ["", "lock-", "lock-123", "lock-999999999x", "9999999999", "x-123456789"] {
             assert_eq!(sequence(name), None, "{name}");
         }
@@ -112,7 +112,7 @@ mod tests {
     }
 
     #[test]
-    fn the_line_goes_on_behind_the_largest_number() {
+    fn the_order_survives_sequence_wraparound() {
         for (name, number) in [
             ("_c_x-lock-2147483647", i32::MAX),
             ("_c_x-lock--2147483648", i32::MIN),

@@ -81,7 +81,7 @@ mod tests {
     /// A directory that is gone when the test ends.
 
     #[test]
-    fn the_port_is_found_where_the_reference_finds_it() {
+    fn finds_the_port_as_zookeeper_does() {
         let scratch = tempfile::tempdir().unwrap();
         let dir = scratch.path();
         std::fs::create_dir_all(dir.join("data")).unwrap();

@@ -75,7 +75,7 @@ mod tests {
     }
 
     #[test]
-    fn the_answer_comes_whole() {
+    fn returns_the_whole_response() {
         assert_eq!(ask("localhost", serving(b"imok"), &None, "ruok", PATIENCE).unwrap(), "imok");
         assert_eq!(ask("127.0.0.1", serving(b"im\xffok"), &None, "ruok", PATIENCE).unwrap(), "im\u{fffd}ok");
     }

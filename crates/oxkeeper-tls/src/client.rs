@@ -201,7 +201,7 @@ mod tests {
     }
 
     #[test]
-    fn names_are_looked_at_and_both_versions_offered_unless_said() {
+    fn defaults_verify_names_and_offer_both_versions() {
         let options = of(&[]).unwrap();
         assert!(options.server_names && options.key_store.is_none());
         assert_eq!(options.protocols, ["TLSv1.3", "TLSv1.2"]);
@@ -209,7 +209,7 @@ mod tests {
     }
 
     #[test]
-    fn there_is_tls_where_it_is_asked_for_and_files_come_before_properties() {
+    fn tls_is_opt_in_and_files_override_properties() {
         let find = |key: &str| (key == "zookeeper.ssl.trustStore.location").then(|| "trust.p12".to_owned());
         let files = |issuers: Option<&str>, certificate: Option<&str>, key: Option<&str>| PemFiles {
             issuers: issuers.map(Into::into),
@@ -229,7 +229,7 @@ mod tests {
     }
 
     #[test]
-    fn what_would_be_less_safe_in_silence_is_refused() {
+    fn unsupported_security_settings_are_refused() {
         for key in ["crl", "ocsp", "context.supplier.class"].map(|name| format!("zookeeper.ssl.{name}")) {
             assert!(of(&[(&key, "true")]).unwrap_err().starts_with(&format!("{key}=true: ")));
         }

@@ -146,7 +146,7 @@ fn subjects_are_printed_as_java_does() {
 }
 
 #[test]
-fn a_secret_of_kubernetes_is_a_store_and_a_key_may_stand_apart() {
+fn reads_kubernetes_secrets_and_separate_key_files() {
     let scratch = tempfile::tempdir().unwrap();
     let dir = scratch.path().to_owned();
     let both = std::fs::read_to_string(file("member.pem").path).unwrap();

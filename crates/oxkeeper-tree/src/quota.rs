@@ -288,7 +288,7 @@ mod tests {
     }
 
     #[test]
-    fn texts_of_all_releases_are_read_and_written_as_the_reference_does() {
+    fn quota_texts_of_all_releases_match_zookeepers() {
         assert_eq!(rewritten("count=4,bytes=5"), "count=4,bytes=5");
         assert_eq!(rewritten("bytes=5,count=4"), "count=4,bytes=5");
         assert_eq!(
@@ -302,7 +302,7 @@ mod tests {
     }
 
     #[test]
-    fn texts_that_the_reference_fails_on_are_none() {
+    fn texts_that_zookeeper_rejects_do_not_parse() {
         let strict = |text: &str| StatsTrack::parse_strictly(text.as_bytes()).map(|track| track.to_string());
         for (text, same) in [
             ("", "count=-1,bytes=-1"),

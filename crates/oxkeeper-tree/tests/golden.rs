@@ -53,14 +53,14 @@ fn seen(tree: &Tree) -> Seen {
 }
 
 #[test]
-fn the_snapshot_of_the_reference_has_its_digest() {
+fn zookeepers_snapshot_has_its_digest() {
     let (loaded, zxid, version, digest) = snapshot();
     assert_eq!((version, loaded.tree.digest(), loaded.acls_missing), (2, digest, 0));
     assert_eq!(zxid, entries().last().unwrap().header.zxid);
 }
 
 #[test]
-fn every_transaction_of_the_reference_leads_to_the_digest_that_it_carries() {
+fn each_zookeeper_transaction_yields_its_digest() {
     let mut tree = Tree::new(options());
     tree.write_config("", Zxid(0), Millis(1));
     let mut changes: Vec<Change> = Vec::new();

@@ -83,7 +83,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn lines_that_differ_are_shown_for_text_alone() {
+    fn only_text_gets_a_line_diff() {
         let shown = lines(b"a\nb\nc", b"a\nx\nc", Colours::of_output()).unwrap();
         assert!(shown.contains("-b\n+x"), "{shown}");
         assert_eq!(lines(b"\xff", b"a", Colours::of_output()), None);

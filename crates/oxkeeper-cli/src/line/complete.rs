@@ -247,7 +247,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_candidate_that_is_written_last_is_known() {
+    fn finds_the_last_printed_candidate() {
         let pairs: Vec<Pair> = ["one1", "two2", "3333", "four", "five"]
             .map(|name| Pair { display: name.into(), replacement: name.into() })
             .into();

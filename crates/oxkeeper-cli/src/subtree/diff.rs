@@ -106,7 +106,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn children_stand_before_the_next_sibling_whatever_its_name() {
+    fn children_sort_before_the_next_sibling() {
         let mut paths = ["/a-b", "/a/c", "", "/a", "/b", "/a/c/d"];
         paths.sort_by(|a, b| in_walk(a, b));
         assert_eq!(paths, ["", "/a", "/a/c", "/a/c/d", "/a-b", "/b"]);

@@ -66,7 +66,7 @@ mod tests {
     use oxkeeper_client::Stat;
 
     #[test]
-    fn a_subtree_is_told_when_it_is_complete_and_the_whole_at_the_end() {
+    fn reports_each_complete_subtree_and_then_the_total() {
         let mut sums = Sums::new(1);
         let mut told = Vec::new();
         for (path, depth, bytes) in [("/a", 0, 1), ("/a/b", 1, 2), ("/a/b/c", 2, 4), ("/a/d", 1, 8), ("/a/e", 1, 16)] {

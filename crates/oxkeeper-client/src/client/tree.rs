@@ -70,7 +70,7 @@ mod tests {
     use oxkeeper_types::OpCode;
 
     #[tokio::test]
-    async fn only_a_lost_connection_makes_it_ask_again() {
+    async fn retries_only_after_a_connection_loss() {
         let (op, path) = (OpCode::GetData, "/a".to_string());
         let lost = ClientError::ConnectionLost { op, path: path.clone(), host: "h:1".into() };
         let late = ClientError::Timeout { op, path, after_ms: 1, sent: true };

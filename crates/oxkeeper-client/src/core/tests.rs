@@ -78,7 +78,7 @@ fn done(s: &mut Session) -> Vec<(u64, Result<Reply, ClientError>)> {
 }
 
 #[test]
-fn answers_are_matched_in_order() {
+fn responses_are_matched_in_order() {
     let mut s = connected();
     s.submit(Ticket(1), call::delete("/a", -1).request, Millis(2)).unwrap();
     s.submit(Ticket(2), call::get_data("/b", true).request, Millis(2)).unwrap();
@@ -99,7 +99,7 @@ fn answers_are_matched_in_order() {
 }
 
 #[test]
-fn a_reconnect_takes_the_session_up_and_registers_credentials_and_watches_first() {
+fn a_reconnect_resumes_the_session_and_sends_credentials_and_watches_first() {
     let mut s = connected();
     s.submit(Ticket(1), call::auth("digest", b"u:p").request, Millis(2)).unwrap();
     s.submit(Ticket(2), call::exists("/none", true).request, Millis(2)).unwrap();
@@ -125,7 +125,7 @@ fn a_reconnect_takes_the_session_up_and_registers_credentials_and_watches_first(
 }
 
 #[test]
-fn it_is_said_whether_anything_happened_while_watches_were_away() {
+fn restoring_watches_reports_missed_transactions() {
     let mut s = connected();
     s.submit(Ticket(1), call::add_watch("/r", true).request, Millis(2)).unwrap();
     s.on_bytes(&answer(1, 6, 0, &[]), Millis(3)).unwrap();
@@ -138,7 +138,7 @@ fn it_is_said_whether_anything_happened_while_watches_were_away() {
 }
 
 #[test]
-fn a_session_lives_for_two_thirds_of_its_time_behind_the_last_request_that_was_answered() {
+fn a_response_confirms_the_session_for_two_thirds_of_its_timeout() {
     let mut s = connected();
     assert_eq!(s.lives_until(), Millis(2000), "the handshake left at 0");
     s.submit(Ticket(1), call::sync("/").request, Millis(100)).unwrap();
@@ -153,7 +153,7 @@ fn a_session_lives_for_two_thirds_of_its_time_behind_the_last_request_that_was_a
 }
 
 #[test]
-fn what_a_read_only_server_gave_is_no_session_elsewhere() {
+fn a_read_only_session_is_not_resumed_elsewhere() {
     let mut s = Session::new(SessionOptions { read_only: true, ..SessionOptions::default() });
     s.on_connected("a:1", Millis(0));
     let response = ConnectResponse {
@@ -174,7 +174,7 @@ fn what_a_read_only_server_gave_is_no_session_elsewhere() {
 }
 
 #[test]
-fn a_request_beyond_the_limit_never_leaves() {
+fn an_oversized_request_is_never_sent() {
     let mut s = connected();
     let big = call::set_data("/a", Some(&[0; 0xfffff]), -1).request;
     assert!(matches!(s.submit(Ticket(1), big, Millis(2)), Err(ClientError::TooLarge { max: 0xfffff, .. })));
@@ -182,7 +182,7 @@ fn a_request_beyond_the_limit_never_leaves() {
 }
 
 #[test]
-fn a_refused_handshake_is_the_end() {
+fn a_refused_handshake_ends_the_session() {
     let mut s = session();
     s.submit(Ticket(1), call::sync("/").request, Millis(0)).unwrap();
     s.on_connected("a:1", Millis(0));
@@ -193,7 +193,7 @@ fn a_refused_handshake_is_the_end() {
 }
 
 #[test]
-fn pings_leave_when_idle_and_silence_is_noticed() {
+fn pings_when_idle_and_detects_a_read_timeout() {
     let mut s = connected();
     assert!(!s.on_tick(Millis(500)));
     assert!(!s.has_output());
@@ -203,7 +203,7 @@ fn pings_leave_when_idle_and_silence_is_noticed() {
 }
 
 #[test]
-fn a_server_that_owes_an_answer_for_a_third_of_the_timeout_is_stuck() {
+fn a_server_without_a_response_for_a_third_of_the_timeout_is_stuck() {
     let mut s = connected();
     s.submit(Ticket(1), call::sync("/").request, Millis(100)).unwrap();
     assert!(!s.is_stuck(Millis(1099)));
@@ -232,7 +232,7 @@ fn events_use_up_one_shot_watches_only() {
 }
 
 #[test]
-fn a_withdrawn_request_never_leaves() {
+fn a_withdrawn_request_is_never_sent() {
     let mut s = session();
     s.submit(Ticket(1), call::delete("/a", -1).request, Millis(0)).unwrap();
     assert!(s.withdraw(Ticket(1)));
@@ -243,7 +243,7 @@ fn a_withdrawn_request_never_leaves() {
 }
 
 #[test]
-fn a_close_whose_answer_is_lost_is_still_a_close() {
+fn a_close_succeeds_even_if_its_response_is_lost() {
     let mut s = connected();
     s.submit(Ticket(1), call::close_session().request, Millis(2)).unwrap();
     s.on_disconnected();
@@ -261,7 +261,7 @@ fn a_failed_authentication_ends_the_client() {
 }
 
 #[test]
-fn watches_are_registered_again_in_packets_that_the_server_takes() {
+fn restored_watches_are_split_to_fit_the_request_limit() {
     let mut watches = Watches::default();
     for i in 0..10_000 {
         watches.add(

@@ -41,7 +41,7 @@ fn line() -> impl Strategy<Value = String> {
 
 proptest! {
     #[test]
-    fn any_text_is_answered_without_a_panic(text in "(?s).{0,200}", myid in "(?s).{0,6}", flags in "(?s).{0,60}") {
+    fn no_text_causes_a_panic(text in "(?s).{0,200}", myid in "(?s).{0,6}", flags in "(?s).{0,60}") {
         let mut inputs = inputs(&text);
         inputs.jvmflags = flags;
         let _ = ServerConfig::load(&inputs, &|_| None, &mut |_| Ok(Some(myid.clone())));
@@ -49,7 +49,7 @@ proptest! {
     }
 
     #[test]
-    fn any_lines_of_known_keys_are_answered_without_a_panic(
+    fn no_value_of_a_known_key_causes_a_panic(
         lines in prop::collection::vec(line(), 0..12),
         flags in prop::collection::vec(line(), 0..6),
         myid in prop::sample::select(vec!["1", "2", "x", ""]),

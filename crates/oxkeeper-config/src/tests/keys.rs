@@ -88,7 +88,7 @@ const ACCEPTED_IN_SILENCE: &str = "\
     test.allowDiscontinuousProposals controllerPort request_throttler.shutdownTimeout";
 
 #[test]
-fn each_key_of_a_java_machine_is_accepted_in_silence_wherever_it_stands() {
+fn jvm_keys_are_accepted_silently_from_any_source() {
     for key in ACCEPTED_IN_SILENCE.split_whitespace() {
         let row = options::all().find(|row| row.name == key).unwrap_or_else(|| panic!("{key} is not known"));
         let value = some_value(row);
@@ -120,7 +120,7 @@ fn some_values_are_without_effect_where_others_are_obeyed() {
 }
 
 #[test]
-fn a_class_of_the_audit_log_that_is_not_the_references_own_is_named() {
+fn a_custom_audit_logger_gets_a_warning() {
     let told = |class: &str| warnings(&load(&format!("audit.enable=true\naudit.impl.class={class}")));
     assert_eq!(told("org.apache.zookeeper.audit.Slf4jAuditLogger"), [""; 0]);
     let expected =
@@ -130,7 +130,7 @@ fn a_class_of_the_audit_log_that_is_not_the_references_own_is_named() {
 }
 
 #[test]
-fn every_key_that_is_said_to_be_used_is_read() {
+fn every_key_marked_as_used_is_read() {
     let (_, reader) = ServerConfig::load_with_reader(&inputs(&base("")), &|_| None, &mut reading(&[])).unwrap();
     for row in options::all().filter(|row| row.status == Status::Used) {
         assert!(reader.keys_read.contains(row.name), "{} is Used but nothing reads it", row.name);
@@ -146,7 +146,7 @@ fn every_key_that_is_said_to_be_used_is_read() {
 }
 
 #[test]
-fn an_observer_that_may_become_a_voter_is_told_that_it_writes_all_the_same() {
+fn an_observer_that_may_become_a_voter_is_warned_that_it_still_writes() {
     let members =
         "initLimit=10\nsyncLimit=5\nserver.1=a:1:2:observer\nserver.2=b:1:2\nserver.3=c:1:2\nsyncEnabled=false";
     let told = |more: &str| {

@@ -25,7 +25,7 @@ fn server_lines_make_an_ensemble() {
 }
 
 #[test]
-fn the_hook_for_the_end_of_an_epoch_is_obeyed_and_warned_of() {
+fn the_rollover_test_hook_applies_with_a_warning() {
     let members =
         "dataDir=/data\nclientPort=1\ninitLimit=1\nsyncLimit=1\nserver.1=a:1:2\nserver.2=b:1:2\nserver.3=c:1:2\n";
     let with = |line: &str| {
@@ -43,7 +43,7 @@ fn the_hook_for_the_end_of_an_epoch_is_obeyed_and_warned_of() {
 }
 
 #[test]
-fn one_voter_is_a_server_on_its_own_unless_standalone_is_off() {
+fn one_voter_is_standalone_unless_that_is_disabled() {
     let one = "server.1=a:1:2;2199\ninitLimit=1\nsyncLimit=1\ndataDir=/data\n";
     let c = load_with(one, &[]).unwrap();
     assert!(c.ensemble.is_none() && c.client.client_address.is_none());
@@ -103,7 +103,7 @@ fn limits_and_myid_are_required_in_an_ensemble() {
 }
 
 #[test]
-fn a_server_on_its_own_takes_any_number_as_its_id() {
+fn a_standalone_server_accepts_any_id() {
     assert!(load_with(&base(""), &[("/data/myid", "-1")]).unwrap().ensemble.is_none());
     let members = "server.1=a:1:2\nserver.2=b:1:2\nserver.3=c:1:2\ninitLimit=1\nsyncLimit=1";
     assert_eq!(
@@ -147,7 +147,7 @@ fn errors_of_server_lines_name_the_line() {
 }
 
 #[test]
-fn the_client_address_of_the_list_counts_and_must_agree() {
+fn the_memberships_client_address_wins_and_must_agree() {
     let lines =
         "initLimit=1\nsyncLimit=1\nserver.1=a:1:2;127.0.0.1:2199\nserver.2=b:1:2\nserver.3=c:1:2\ndataDir=/data\n";
     let c = load_with(lines, MYID).unwrap();
@@ -172,7 +172,7 @@ fn the_client_address_of_the_list_counts_and_must_agree() {
 }
 
 #[test]
-fn the_role_of_the_list_beats_peer_type() {
+fn the_memberships_role_overrides_peer_type() {
     let c = load_with(&base(&format!("{THREE}peerType=participant")), &[("/data/myid", "3")]).unwrap();
     assert_eq!(c.ensemble.as_ref().unwrap().role, Role::Observer);
     assert_eq!(
@@ -193,7 +193,7 @@ fn sync_enabled_follows_the_property_first() {
 }
 
 #[test]
-fn settings_of_the_ensemble_are_checked_on_a_server_of_its_own_too() {
+fn ensemble_settings_are_validated_on_a_standalone_server() {
     assert_eq!(refused("quorumListenOnAllIPs=1"), "zoo.cfg:1: quorumListenOnAllIPs=1: expected true or false");
 }
 
@@ -216,7 +216,7 @@ fn members_come_from_the_dynamic_file_and_the_version_from_its_name() {
 }
 
 #[test]
-fn a_list_proposed_before_the_stop_is_read_where_reconfiguration_is_enabled() {
+fn a_proposed_membership_is_read_if_reconfig_is_enabled() {
     let next = "server.1=a:1:2\nserver.2=b:1:2\nversion=10000000b";
     let files = [("/c/zoo.cfg.dynamic.10000000a", DYNAMIC), ("/data/myid", "2"), ("zoo.cfg.dynamic.next", next)];
     let enabled = format!("{POINTER}reconfigEnabled=true\n");

@@ -13,7 +13,7 @@ fn the_data_directory_is_required() {
 }
 
 #[test]
-fn relative_paths_are_warned_of_unless_they_say_so() {
+fn relative_paths_get_a_warning_unless_explicit() {
     assert_eq!(
         warnings(&load("dataDir=data")),
         ["zoo.cfg:1: dataDir=data is relative to the working directory; write ./data if this is intended"]

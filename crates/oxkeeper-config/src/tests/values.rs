@@ -13,7 +13,7 @@ fn without_a_file_there_are_defaults() {
 }
 
 #[test]
-fn defaults_are_those_of_the_reference() {
+fn defaults_match_zookeepers() {
     let c = load("");
     assert_eq!((c.sessions.tick_time_ms, c.sessions.timeout_min_ms, c.sessions.timeout_max_ms), (3000, 6000, 60000));
     assert_eq!((c.client.connections_per_address_max, c.client.connections_max), (Some(60), None));
@@ -67,7 +67,7 @@ fn the_file_beats_properties_and_the_command_line_beats_the_environment() {
 }
 
 #[test]
-fn keys_that_the_reference_reads_as_properties_only_may_stand_in_the_file() {
+fn property_only_keys_are_accepted_in_the_file() {
     let c = load(
         "jute.maxbuffer=4194304\nreadonlymode.enabled=true\nznode.container.checkIntervalMs=5\nznode.container.maxPerMinute=6\n\
          znode.container.maxNeverUsedIntervalMs=7\njava.security.auth.login.config=/jaas.conf\nfsync.warningthresholdms=8",
@@ -100,7 +100,7 @@ fn the_extra_size_is_added_and_has_a_floor() {
 }
 
 #[test]
-fn a_limit_of_requests_that_stands_in_the_file_alone_is_warned_of() {
+fn a_request_limit_set_only_in_the_file_gets_a_warning() {
     let said = warnings(&load("\njute.maxbuffer=4194304"));
     assert_eq!(said.len(), 1);
     assert!(
@@ -112,7 +112,7 @@ fn a_limit_of_requests_that_stands_in_the_file_alone_is_warned_of() {
 }
 
 #[test]
-fn unknown_properties_are_kept_for_whoever_asks() {
+fn unknown_properties_are_preserved() {
     let mut inputs = inputs(&base("myKey=1\ntickTime=9\nsnapCount=3\nwatchManagerName=x"));
     inputs.properties = vec![("java.io.tmpdir".to_string(), "/t".to_string())];
     let c = ServerConfig::load(&inputs, &|_| None, &mut reading(&[])).unwrap();
@@ -209,7 +209,7 @@ fn generic_numbers_are_decimal_hexadecimal_or_octal() {
 }
 
 #[test]
-fn words_that_switch_are_taken_to_the_letter() {
+fn switch_words_must_match_exactly() {
     let c = load("skipACL=yes\nforceSync=no\nleaderServes=no");
     assert!(c.tree.skip_acl && !c.storage.force_sync);
     assert_eq!(
@@ -244,7 +244,7 @@ fn secrets_show_neither_in_messages_nor_in_debug_output() {
 }
 
 #[test]
-fn the_log_goes_where_and_as_far_as_its_keys_say() {
+fn log_keys_set_the_destination_and_level() {
     let log = load("").log;
     assert!(log.level.is_none() && log.file.is_none() && !log.json && log.console_threshold == LogLevel::Trace);
     let c = load(

@@ -205,7 +205,7 @@ mod tests {
     }
 
     #[test]
-    fn a_notification_has_the_layout_of_the_reference_and_its_text_is_utf_8() {
+    fn a_notification_has_zookeepers_layout_and_utf_8_text() {
         let mut out = Vec::new();
         notification().write_frame(&mut out);
         let text = "server.1=\u{fc}:1:2:participant\nversion=0".as_bytes();

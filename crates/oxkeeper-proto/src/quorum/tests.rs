@@ -57,7 +57,7 @@ fn packets_survive_the_stream() {
 
 /// Type, zxid, data and identities, as `QuorumPacket` of ZooKeeper has them.
 #[test]
-fn packets_have_the_numbers_and_the_data_of_the_reference() {
+fn packet_types_and_data_match_zookeepers() {
     let (z, epoch, none) = (0x3_0000_0005_i64.to_be_bytes(), 0x3_0000_0000_i64.to_be_bytes(), (-1_i64).to_be_bytes());
     let (session, timeout) = (0x200_0000_i64.to_be_bytes(), 4000_i32.to_be_bytes());
     let txn = b"header and record";
@@ -122,7 +122,7 @@ fn a_list_of_no_sessions_is_not_the_same_as_none() {
 }
 
 #[test]
-fn a_cut_packet_waits_for_the_rest() {
+fn a_partial_packet_waits_for_the_rest() {
     for packet in all_packets() {
         let mut bytes = Vec::new();
         packet.write(&mut bytes);

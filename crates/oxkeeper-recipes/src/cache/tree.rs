@@ -141,7 +141,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_older_than_the_known_changes_nothing() {
+    fn a_stale_response_changes_nothing() {
         let mut tree = filled();
         assert_eq!(told(&tree.put("/r/a", b"new".to_vec(), stat(2, 7))), ["~/r/a"]);
         assert_eq!(told(&tree.put("/r/a", b"old".to_vec(), stat(2, 5))), [""; 0]);
@@ -151,7 +151,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_that_was_replaced_takes_what_was_below_with_it_but_not_what_is_younger() {
+    fn a_recreated_node_loses_only_its_older_descendants() {
         let mut tree = filled();
         assert_eq!(told(&tree.put("/r/a/d", vec![], stat(11, 11))), ["+/r/a/d"]);
         assert_eq!(told(&tree.put("/r/a", vec![], stat(10, 10))), ["-/r/a/b", "-/r/a", "+/r/a"]);
@@ -160,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_gone_takes_all_below_with_it_the_deepest_first() {
+    fn a_deletion_removes_descendants_deepest_first() {
         let mut tree = filled();
         assert_eq!(told(&tree.remove("/r/a")), ["-/r/a/b", "-/r/a"]);
         assert_eq!(told(&tree.remove("/r/a")), [""; 0]);

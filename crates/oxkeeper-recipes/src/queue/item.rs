@@ -99,7 +99,7 @@ mod tests {
     }
 
     #[test]
-    fn bytes_of_somebody_else_are_told_from_items() {
+    fn foreign_data_is_rejected() {
         let whole = to_bytes(["ab"]);
         for length in 0..whole.len() {
             assert!(from_bytes(&whole[..length]).unwrap_err().contains("expected"), "{length} bytes");

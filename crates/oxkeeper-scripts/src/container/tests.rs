@@ -21,7 +21,7 @@ fn bitnami(pairs: &[(&str, &str)]) -> Result<Plan, String> {
 }
 
 #[test]
-fn without_variables_it_is_a_server_alone_whose_client_port_stands_behind_the_semicolon() {
+fn the_default_is_standalone_with_the_client_port_in_the_server_line() {
     let alone = format!("{DEFAULT_HEAD}server.1=localhost:2888:3888;2181\n");
     assert_eq!(official(&[]), alone);
     assert_eq!(official(&[("ZOO_SERVERS", ""), ("ZOO_4LW_COMMANDS_WHITELIST", ""), ("ZOO_CFG_EXTRA", "")]), alone);
@@ -163,7 +163,7 @@ impl Scratch {
 }
 
 #[test]
-fn values_may_stand_in_files() {
+fn values_can_come_from_files() {
     let scratch = Scratch::new();
     std::fs::write(scratch.0.path().join("port"), "2199\n").unwrap();
     let port = scratch.0.path().join("port").display().to_string();

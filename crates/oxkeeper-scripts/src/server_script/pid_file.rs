@@ -94,7 +94,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_number_that_another_program_has_now_is_no_server() {
+    fn a_reused_pid_is_not_a_server() {
         let scratch = tempfile::tempdir().unwrap();
         let path = scratch.path().join("pid-file");
         let file = PidFile::new(path.clone());

@@ -95,7 +95,7 @@ fn bytes_arrive_as_they_were_sent_in_both_directions_at_once() {
 
 /// The holder of a pinned certificate has a key, and could sign a certificate for any name with it.
 #[test]
-fn a_certificate_that_is_no_issuer_makes_no_other_believed() {
+fn a_pinned_leaf_cannot_vouch_for_another_certificate() {
     let issuer = Issuer::new("signs");
     let mut params = CertificateParams::new(vec!["localhost".to_owned()]).unwrap();
     params.distinguished_name.push(DnType::CommonName, "pinned");
@@ -165,7 +165,7 @@ fn what_the_socket_does_not_take_is_offered_again_and_arrives_once() {
 }
 
 #[test]
-fn nothing_readable_stays_behind_a_read_with_a_large_buffer() {
+fn a_large_read_leaves_no_buffered_plaintext() {
     let issuer = Issuer::new("left");
     let of = context(issuer.member("a", &["localhost"]));
     let (client, server) = streams(&of, &of);
@@ -234,7 +234,7 @@ fn the_reverse_dns_name_of_an_address_is_not_accepted() {
 }
 
 #[test]
-fn who_is_not_known_or_not_who_was_meant_is_refused() {
+fn untrusted_or_misnamed_peers_are_rejected() {
     let (issuer, other) = (Issuer::new("one"), Issuer::new("other"));
     let member = || issuer.member("a", &["localhost"]);
     let refused = |done: [Result<(), String>; 2], side: usize, why: &str| {
@@ -291,7 +291,7 @@ fn a_certificate_in_the_trust_store_needs_no_issuer() {
 }
 
 #[test]
-fn the_first_byte_tells_tls_from_plain() {
+fn the_first_byte_distinguishes_tls_from_plaintext() {
     let issuer = Issuer::new("first");
     let of = context(issuer.member("a", &["localhost"]));
     let (mut plain, accepted) = sockets();
@@ -314,7 +314,7 @@ fn the_first_byte_tells_tls_from_plain() {
 }
 
 #[test]
-fn bytes_that_are_no_tls_end_the_connection_and_nothing_else() {
+fn non_tls_bytes_end_only_their_connection() {
     let issuer = Issuer::new("noise");
     let of = context(issuer.member("a", &["localhost"]));
     for noise in
@@ -331,7 +331,7 @@ fn bytes_that_are_no_tls_end_the_connection_and_nothing_else() {
 }
 
 #[test]
-fn files_that_change_count_from_the_next_handshake_on_and_bad_ones_do_not() {
+fn changed_files_apply_to_the_next_handshake_unless_invalid() {
     let issuer = Issuer::new("reload");
     let options = issuer.member("a", &["localhost"]);
     let path = options.key_store.clone().unwrap().path;
@@ -356,7 +356,7 @@ fn files_that_change_count_from_the_next_handshake_on_and_bad_ones_do_not() {
 }
 
 #[test]
-fn settings_that_cannot_be_had_are_named() {
+fn unsupported_settings_are_named() {
     let issuer = Issuer::new("settings");
     let member = || issuer.member("a", &["localhost"]);
     let load = |change: fn(&mut Options)| {

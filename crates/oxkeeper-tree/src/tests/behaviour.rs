@@ -55,7 +55,7 @@ fn read_by(id: &str) -> Vec<Acl> {
 }
 
 #[test]
-fn a_fresh_tree_counts_as_the_reference_does() {
+fn a_new_tree_has_zookeepers_counts() {
     let tree = Tree::new(options());
     assert_eq!((tree.node_count(), tree.approximate_data_size(), tree.descendants("/")), (5, 44, 3));
     let root = tree.node("/").unwrap();
@@ -385,7 +385,7 @@ fn bad_snapshots_are_refused_with_path_and_offset() {
 }
 
 #[test]
-fn a_node_whose_acl_is_not_listed_lets_nobody_in_until_replay_puts_it_right() {
+fn a_node_with_an_unlisted_acl_denies_access_until_replay() {
     let loaded = load(&[record("", -1, 0), record("/a", 5, 0)]).unwrap();
     assert_eq!(loaded.acls_missing, 1);
     let mut tree = loaded.tree;
@@ -398,7 +398,7 @@ fn a_node_whose_acl_is_not_listed_lets_nobody_in_until_replay_puts_it_right() {
 }
 
 #[test]
-fn a_tree_that_lost_the_place_of_the_configuration_goes_on_without() {
+fn writing_the_config_tolerates_a_missing_system_node() {
     let mut story = Story::new();
     for path in ["/zookeeper/config", "/zookeeper/quota", "/zookeeper"] {
         assert_eq!(story.delete(path).error, ErrorCode::Ok);

@@ -233,7 +233,7 @@ proptest! {
 
     /// `raw` histories also include what prep would refuse, as valid ones do over a fuzzy snapshot.
     #[test]
-    fn any_history_leaves_the_tree_as_its_twin(ops in history(true, 60), raw in any::<bool>()) {
+    fn any_history_matches_the_model(ops in history(true, 60), raw in any::<bool>()) {
         let (mut tree, mut model) = (Tree::new(options()), Model::new());
         model.check(&tree);
         for (n, (session, op)) in ops.iter().enumerate() {

@@ -21,7 +21,7 @@ fn refused(lines: &str) -> String {
 }
 
 #[test]
-fn the_role_is_always_said_and_addresses_are_spelled_as_java_does() {
+fn the_role_is_always_written_and_addresses_match_javas() {
     check(
         "server.1=127.0.0.1:2888:3888\nserver.2=zk2.example.com:2888:3888:observer;2181\n\
          server.3=[::1]:2888:3888:PARTICIPANT;[::1]:2181\nversion=100000002",
@@ -36,7 +36,7 @@ fn the_role_is_always_said_and_addresses_are_spelled_as_java_does() {
 }
 
 #[test]
-fn large_ids_stand_in_the_order_of_the_references_hash_map() {
+fn large_ids_follow_zookeepers_hash_map_order() {
     check(
         "server.17=a:1:2\nserver.1=b:1:2\nserver.33=c:1:2;10.0.0.1:2181\nserver.16=d:1:2\n\
          server.2=zb:2:3|aa:4:5:observer",
@@ -86,7 +86,7 @@ fn a_secure_client_part_is_kept() {
 }
 
 #[test]
-fn lines_that_are_no_members_say_what_is_expected() {
+fn invalid_member_lines_name_the_expected_form() {
     let shape = "expected host:quorumPort:electionPort[:participant|:observer][;[clientAddress:]clientPort], \
                  an IPv6 address in brackets";
     assert_eq!(refused("server.1=a:1"), format!("server.1=a:1: {shape}"));

@@ -45,7 +45,7 @@ const CREATE: &str = "create /lock/_c_me-lock- EphemeralSequential";
 const LOOK: &str = "children /lock";
 
 #[test]
-fn the_one_before_is_watched_and_the_turn_comes_when_it_is_gone() {
+fn watches_the_predecessor_and_acquires_after_its_deletion() {
     let mut turn = turn();
     assert_eq!(next(&mut turn, Input::Begin), CREATE);
     assert_eq!(next(&mut turn, refused(ErrorCode::NoNode)), "create /lock Container");
@@ -69,7 +69,7 @@ fn the_one_before_is_watched_and_the_turn_comes_when_it_is_gone() {
 }
 
 #[test]
-fn a_creation_whose_answer_was_lost_is_found_or_made_again_and_a_second_node_goes() {
+fn a_create_without_a_response_is_found_or_retried_without_duplicates() {
     let mut turn = turn();
     next(&mut turn, Input::Begin);
     assert_eq!(next(&mut turn, lost()), LOOK);
@@ -81,7 +81,7 @@ fn a_creation_whose_answer_was_lost_is_found_or_made_again_and_a_second_node_goe
 }
 
 #[test]
-fn who_leaves_before_a_creation_was_answered_asks_a_server_that_has_all() {
+fn withdrawing_during_a_create_orders_the_listing_after_it() {
     const BARRIER: &str = "delete /lock/_c_me-";
     let mut turn = turn();
     next(&mut turn, Input::Begin);
@@ -109,7 +109,7 @@ fn a_node_of_another_session_is_waited_for() {
 }
 
 #[test]
-fn a_vigil_ends_when_the_node_is_gone_or_another_is_there() {
+fn monitoring_ends_when_the_node_is_deleted_or_replaced() {
     let mut vigil = Vigil::new("/lock/me", Zxid(9));
     assert_eq!(next(&mut vigil, Input::Begin), "exists /lock/me true");
     assert_eq!(next(&mut vigil, lost()), "exists /lock/me true");

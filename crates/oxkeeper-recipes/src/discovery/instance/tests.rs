@@ -69,7 +69,7 @@ fn an_instance_is_written_as_curator_writes_it() {
 }
 
 #[test]
-fn what_others_write_is_read() {
+fn reads_instances_of_other_clients() {
     let read = |text: &str| Codec::default().read::<Payload>(text.as_bytes());
     let more = r#"{"name":"n","id":"i","more":{"x":[1]},"payload":{"weight":3,"@class":"com.example.Payload","region":"eu","tags":["a"]}}"#;
     let found = read(more).unwrap();
