@@ -1,13 +1,13 @@
 //! Checks the matrix in `tests/compat`: every ID has one row, every named test exists, and the README's counts match.
 //!
 //! A row is `| CW001 | same | behaviour | file::test[, file::test …] |`. The verdict is `same`, `differs`,
-//! `half` or `absent`. All but `absent` need a test: a file of the repository, `::`, and the name of a test in it (see `shown`).
+//! `half` or `absent`. All but `absent` need a test: a file of the repository, `::`, and the name of a test in it (see `evidence`).
 
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;
 
-use crate::shown;
+use crate::evidence;
 
 /// Chapter prefix and the last number in it; numbering has no gaps.
 const IDS: &[(&str, u32)] = &[
@@ -67,7 +67,7 @@ fn check_advisories(root: &Path, findings: &mut Vec<String>) {
     let page = fs::read_to_string(root.join("docs/SECURITY.md")).unwrap_or_default();
     for row in page.lines().filter(|line| line.starts_with("| CVE-")) {
         let tests: Vec<_> = row.split('`').filter_map(|text| text.split_once("::")).collect();
-        let faults = tests.iter().filter_map(|(file, name)| shown::fault(root, file, name));
+        let faults = tests.iter().filter_map(|(file, name)| evidence::fault(root, file, name));
         let faults = faults.chain(tests.is_empty().then(|| format!("no test in {row}")));
         findings.extend(faults.map(|fault| format!("docs/SECURITY.md: {fault}")));
     }
@@ -93,7 +93,7 @@ fn check_row(root: &Path, place: &str, cells: &[&str], findings: &mut Vec<String
     }
     for test in &named {
         let (file, name) = test.split_once("::").expect("filtered on it");
-        findings.extend(shown::fault(root, file, name).map(|fault| format!("{place}: {id}: {fault}")));
+        findings.extend(evidence::fault(root, file, name).map(|fault| format!("{place}: {id}: {fault}")));
     }
     let differential_only = !named.is_empty() && named.iter().all(|test| test.starts_with("oracle::"));
     if differential_only && !words.contains("differential") {

@@ -2,11 +2,11 @@
 //! injects bugs into a copy of the product, which the simulator must find.
 
 mod compat;
+mod evidence;
 mod layers;
 mod legacy;
 mod links;
 mod mutants;
-mod shown;
 mod tidy;
 
 use std::path::PathBuf;

@@ -4,11 +4,11 @@
 //! releases a waiter (see Curator's GH-1290).
 
 use crate::address;
-use crate::again::{create, delete, until_answered};
 use crate::cleanup;
 use crate::core::is_certain;
 use crate::deadline::Deadline;
 use crate::paths::child;
+use crate::retry::{create, delete, until_answered};
 use oxkeeper_client::{Client, ClientError, CreateMode, ErrorCode};
 use std::time::{Duration, Instant};
 use uuid::Uuid;

@@ -3,13 +3,13 @@
 //! This file is the public API. `tree` holds the data, `refresh` is the task that updates it, and `shared` connects the
 //! two.
 
-mod keeper;
+mod refresh;
 mod shared;
 mod tree;
 
 use futures_core::Stream;
-use keeper::Keeper;
 use oxkeeper_client::{Client, ClientError, Stat};
+use refresh::Refresher;
 use shared::Shared;
 use std::fmt;
 use std::future::poll_fn;
@@ -87,7 +87,7 @@ struct Handle {
 impl Handle {
     fn start(client: &Client, path: &str, extent: Extent) -> Arc<Handle> {
         let shared = Arc::new(Shared::new(path));
-        let task = tokio::spawn(Keeper::new(shared.clone(), client, path, extent).run());
+        let task = tokio::spawn(Refresher::new(shared.clone(), client, path, extent).run());
         Arc::new(Handle { shared, path: path.to_string(), task: task.abort_handle() })
     }
     async fn ready(&self) -> Result<(), ClientError> {

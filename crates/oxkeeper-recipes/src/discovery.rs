@@ -9,7 +9,7 @@ pub use instance::{ServiceInstance, ServiceType, UriPart, UriSpec, UriSpecError}
 pub use provider::{ServiceProvider, Strategy};
 
 use crate::paths::child;
-use crate::persistent::Keeper;
+use crate::persistent::Maintainer;
 use crate::{NodeState, NodeStates, PersistentNode};
 use instance::Codec;
 use oxkeeper_client::{Client, ClientError, CreateMode, ErrorCode, retry};
@@ -202,8 +202,9 @@ impl<T: Serialize> ServiceDiscovery<T> {
         if !mode.is_sequential() {
             self.delete(&path).await?;
         }
-        let keeper = Keeper::new(&self.client, &path, mode.into()).of_its_own();
-        let node = PersistentNode::begin(if mode.is_ephemeral() { keeper } else { keeper.that_stays() }, &data);
+        let maintainer = Maintainer::new(&self.client, &path, mode.into()).with_unique_name();
+        let node =
+            PersistentNode::begin(if mode.is_ephemeral() { maintainer } else { maintainer.without_deletion() }, &data);
         let registration = Registration { discovery: self.clone(), instance, node };
         registration.node.created().await?;
         Ok(registration)

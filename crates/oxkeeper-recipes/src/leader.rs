@@ -1,8 +1,8 @@
 //! Leader election.
 
 use crate::contenders::{Rule, in_order};
+use crate::guard::{Line, Seat};
 use crate::paths::child;
-use crate::seat::{Line, Seat};
 use oxkeeper_client::{Client, ClientError, ErrorCode};
 
 /// The leader's guard. Monitor it with [`Seat::is_held`] or [`Seat::lost`]. Dropping it resigns in the background.

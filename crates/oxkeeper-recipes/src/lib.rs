@@ -43,7 +43,6 @@
 #![warn(missing_docs)]
 
 mod address;
-mod again;
 mod barrier;
 mod cache;
 mod cleanup;
@@ -54,13 +53,14 @@ mod deadline;
 mod discovery;
 mod drive;
 mod group;
+mod guard;
 mod leader;
 mod lock;
 mod parents;
 mod paths;
 mod persistent;
 mod queue;
-mod seat;
+mod retry;
 mod value;
 
 pub use barrier::{Barrier, DoubleBarrier, Member};
@@ -70,11 +70,11 @@ pub use discovery::{
     Unreadable, UriPart, UriSpec, UriSpecError,
 };
 pub use group::GroupMember;
+pub use guard::Seat;
 pub use leader::{LeaderElection, Leadership, Participant};
 pub use lock::{Lock, LockGuard, ReadWriteLock, Semaphore};
 pub use persistent::{NodeState, NodeStates, PersistentNode, PersistentTtlNode};
 pub use queue::{DelayQueue, IdQueue, Lease, PriorityQueue, Queue, QueueError, SimpleQueue};
-pub use seat::Seat;
 pub use value::{AtomicLong, SharedCount, SharedValue};
 
 #[cfg(doctest)]

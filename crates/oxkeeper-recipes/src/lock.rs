@@ -2,8 +2,8 @@
 
 use crate::contenders::{READ, Rule, WRITE};
 use crate::deadline::Deadline;
+use crate::guard::{Line, Seat};
 use crate::paths::child;
-use crate::seat::{Line, Seat};
 use oxkeeper_client::{Client, ClientError};
 use std::time::Duration;
 

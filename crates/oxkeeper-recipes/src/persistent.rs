@@ -2,13 +2,13 @@
 //!
 //! This file is the public API. `maintain` is the task that creates and watches the node.
 
-mod keeper;
+mod maintain;
 
 use crate::address;
 use crate::contenders::protection;
 use crate::paths::{child, split_prefix};
-pub(crate) use keeper::Keeper;
-use keeper::{Told, Wish};
+pub(crate) use maintain::Maintainer;
+use maintain::{Desired, Status};
 use oxkeeper_client::{Client, ClientError, CreateMode, ErrorCode, NodeOptions};
 use std::time::Duration;
 use tokio::sync::watch;
@@ -58,8 +58,8 @@ pub enum NodeState {
 #[derive(Debug)]
 pub struct PersistentNode {
     /// Dropping it stops the task.
-    wish: watch::Sender<Wish>,
-    told: watch::Receiver<Told>,
+    wish: watch::Sender<Desired>,
+    told: watch::Receiver<Status>,
     task: JoinHandle<Result<(), ClientError>>,
 }
 
@@ -74,7 +74,7 @@ impl PersistentNode {
         data: impl AsRef<[u8]>,
         options: impl Into<NodeOptions>,
     ) -> PersistentNode {
-        PersistentNode::begin(Keeper::new(client, path, options.into()), data.as_ref())
+        PersistentNode::begin(Maintainer::new(client, path, options.into()), data.as_ref())
     }
 
     /// Like [`PersistentNode::start`], but prefixes the name with a UUID so that the node can be found after a lost
@@ -97,13 +97,13 @@ impl PersistentNode {
     ) -> PersistentNode {
         let (parent, name) = split_prefix(path);
         let path = child(parent, &format!("{}{name}", protection(&Uuid::new_v4().to_string())));
-        PersistentNode::begin(Keeper::new(client, &path, options.into()).of_its_own(), data.as_ref())
+        PersistentNode::begin(Maintainer::new(client, &path, options.into()).with_unique_name(), data.as_ref())
     }
 
-    pub(crate) fn begin(keeper: Keeper, data: &[u8]) -> PersistentNode {
-        let (wish, wished) = watch::channel(Wish { data: data.to_vec(), version: 0 });
-        let (tell, told) = watch::channel(Told::default());
-        PersistentNode { wish, told, task: tokio::spawn(keeper.run(wished, tell)) }
+    pub(crate) fn begin(maintainer: Maintainer, data: &[u8]) -> PersistentNode {
+        let (wish, wished) = watch::channel(Desired { data: data.to_vec(), version: 0 });
+        let (tell, told) = watch::channel(Status::default());
+        PersistentNode { wish, told, task: tokio::spawn(maintainer.run(wished, tell)) }
     }
 
     /// Waits until the node has been created or adopted, and returns its path. Fails if maintenance stops first. Cancel
@@ -150,7 +150,10 @@ impl PersistentNode {
         self.task.await.unwrap_or(Ok(()))
     }
 
-    async fn until<T>(&self, mut check: impl FnMut(&Told) -> Option<Result<T, ClientError>>) -> Result<T, ClientError> {
+    async fn until<T>(
+        &self,
+        mut check: impl FnMut(&Status) -> Option<Result<T, ClientError>>,
+    ) -> Result<T, ClientError> {
         let mut told = self.told.clone();
         loop {
             {
@@ -182,7 +185,7 @@ impl PersistentNode {
 /// ```
 #[derive(Clone, Debug)]
 pub struct NodeStates {
-    told: watch::Receiver<Told>,
+    told: watch::Receiver<Status>,
     last: Option<NodeState>,
 }
 
@@ -228,7 +231,8 @@ impl PersistentTtlNode {
     /// Starts maintaining the node. Must be called within a tokio runtime.
     pub fn start(client: &Client, path: &str, data: impl AsRef<[u8]>, ttl: Duration) -> PersistentTtlNode {
         let options = NodeOptions::with_ttl(CreateMode::PersistentWithTtl, ttl);
-        let node = PersistentNode::begin(Keeper::new(client, path, options.clone()).that_stays(), data.as_ref());
+        let node =
+            PersistentNode::begin(Maintainer::new(client, path, options.clone()).without_deletion(), data.as_ref());
         let (tell, touched) = watch::channel(Ok(()));
         let task = tokio::spawn(keep_touching(client.clone(), child(path, TOUCHED), options, tell));
         PersistentTtlNode { node, touching: task.abort_handle(), touched }

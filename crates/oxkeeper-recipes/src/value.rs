@@ -1,6 +1,6 @@
 //! Shared values and counters, updated by compare-and-set.
 
-use crate::again::create;
+use crate::retry::create;
 use oxkeeper_client::{Client, ClientError, CreateMode, ErrorCode};
 
 /// A shared byte string with versioned updates (Curator's `SharedValue`).

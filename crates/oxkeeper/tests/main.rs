@@ -34,6 +34,7 @@ mod queues;
 mod quickstart;
 mod quorum_port;
 mod quorum_sasl;
+mod recipe_pitfalls;
 mod recipes;
 mod resolve;
 mod restores;
@@ -50,7 +51,6 @@ mod shell_terminal;
 mod shell_window;
 mod stored_data;
 mod tls;
-mod traps;
 mod watch_reset;
 
 #[test]

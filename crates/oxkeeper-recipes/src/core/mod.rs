@@ -5,16 +5,16 @@
 
 mod directory;
 mod leave;
+mod monitor;
 mod step;
 mod turn;
-mod vigil;
 
 pub use crate::contenders::{Rule, protection};
 pub use directory::Directory;
 pub use leave::Leave;
+pub use monitor::Vigil;
 pub use step::{Answer, Ask, Input, Machine, Step};
 pub use turn::{Placed, Turn};
-pub use vigil::Vigil;
 
 /// Whether the session is known to be alive. Both times must come from the same clock.
 pub fn is_certain<T: Ord>(now: T, lives_until: Option<T>) -> bool {

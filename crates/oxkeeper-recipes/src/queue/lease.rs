@@ -4,10 +4,10 @@
 use super::QueueError;
 use super::item;
 use super::line::{Line, watch_children};
-use crate::again::{create, until_answered};
 use crate::cleanup;
 use crate::core::is_certain;
 use crate::paths::child;
+use crate::retry::{create, until_answered};
 use oxkeeper_client::{Client, ClientError, CreateMode, ErrorCode};
 use std::time::Instant;
 use uuid::Uuid;

@@ -1,9 +1,9 @@
 //! Queue items as child nodes: their order, and removal that survives a connection loss.
 
 use super::{QueueError, item};
-use crate::again::until_answered;
 use crate::parents;
 use crate::paths::child;
+use crate::retry::until_answered;
 use oxkeeper_client::{Client, ClientError, CreateMode, ErrorCode, OneShotWatch, Stat};
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, PoisonError};

@@ -1,5 +1,5 @@
-//! What has bitten users of other libraries, each as a test of ours: two leaders, another session's node, a late callback, a state that
-//! nobody looked at, a wake-up without a reason, watches that stay.
+//! Failures known from other recipe libraries: two leaders, another session's node, a late callback, an unobserved
+//! state, a spurious wake-up, and leaked watches.
 
 use crate::processes::gate::*;
 use crate::processes::*;

@@ -14,7 +14,7 @@ const PAUSE: Duration = Duration::from_millis(10);
 
 /// The requested data.
 #[derive(Debug)]
-pub struct Wish {
+pub struct Desired {
     pub data: Vec<u8>,
     /// 0 for the initial data.
     pub version: u64,
@@ -22,7 +22,7 @@ pub struct Wish {
 
 /// The node's reported status.
 #[derive(Clone, Debug)]
-pub struct Told {
+pub struct Status {
     pub state: NodeState,
     pub path: Option<String>,
     /// The version of the data that was written last.
@@ -31,13 +31,13 @@ pub struct Told {
     pub refused: Option<(u64, ClientError)>,
 }
 
-impl Default for Told {
-    fn default() -> Told {
-        Told { state: NodeState::Missing, path: None, written: 0, refused: None }
+impl Default for Status {
+    fn default() -> Status {
+        Status { state: NodeState::Missing, path: None, written: 0, refused: None }
     }
 }
 
-pub struct Keeper {
+pub struct Maintainer {
     client: Client,
     /// The requested path, without any sequence number.
     path: String,
@@ -54,9 +54,9 @@ pub struct Keeper {
 
 /// The state of a running task.
 struct Running {
-    keeper: Keeper,
-    wished: watch::Receiver<Wish>,
-    tell: watch::Sender<Told>,
+    maintainer: Maintainer,
+    wished: watch::Receiver<Desired>,
+    tell: watch::Sender<Status>,
     /// The data that the server has accepted.
     data: Vec<u8>,
     /// All versions up to this one have been written or rejected.
@@ -73,29 +73,29 @@ enum Next {
     End,
 }
 
-impl Keeper {
-    pub fn new(client: &Client, path: &str, options: NodeOptions) -> Keeper {
+impl Maintainer {
+    pub fn new(client: &Client, path: &str, options: NodeOptions) -> Maintainer {
         let (client, path) = (client.clone(), path.to_string());
-        Keeper { client, path, options, own: false, stays: false, node: None, unsure: false }
+        Maintainer { client, path, options, own: false, stays: false, node: None, unsure: false }
     }
     /// Marks the name as unique, so that the node can be found after a lost response.
-    pub fn of_its_own(self) -> Keeper {
-        Keeper { own: true, ..self }
+    pub fn with_unique_name(self) -> Maintainer {
+        Maintainer { own: true, ..self }
     }
-    pub fn that_stays(self) -> Keeper {
-        Keeper { stays: true, ..self }
+    pub fn without_deletion(self) -> Maintainer {
+        Maintainer { stays: true, ..self }
     }
 
     /// Runs until the handle is dropped or the node cannot be maintained. Fails if the node could not be deleted.
-    pub async fn run(self, wished: watch::Receiver<Wish>, tell: watch::Sender<Told>) -> Result<(), ClientError> {
+    pub async fn run(self, wished: watch::Receiver<Desired>, tell: watch::Sender<Status>) -> Result<(), ClientError> {
         let (mut states, data) = (self.client.state(), wished.borrow().data.clone());
-        let mut running = Running { keeper: self, wished, tell, data, settled: 0 };
+        let mut running = Running { maintainer: self, wished, tell, data, settled: 0 };
         let ended = running.keep(&mut states).await;
-        let Running { keeper, tell, .. } = running;
+        let Running { maintainer, tell, .. } = running;
         if let Err(error) = ended {
             tell.send_modify(|told| told.state = NodeState::Ended(error));
         }
-        if keeper.stays { Ok(()) } else { keeper.remove().await }
+        if maintainer.stays { Ok(()) } else { maintainer.remove().await }
     }
 
     /// Returns the node's path, and whether it already existed.
@@ -230,10 +230,10 @@ impl Running {
 
     async fn connect(&mut self, states: &mut StateStream) -> Result<Next, ClientError> {
         self.tell(NodeState::MayBeGone);
-        while self.keeper.client.current_state() != SessionState::Connected {
+        while self.maintainer.client.current_state() != SessionState::Connected {
             tokio::select! {
                 state = states.next() => if state.is_none_or(SessionState::is_final) {
-                    return Err(self.keeper.client.ended().await);
+                    return Err(self.maintainer.client.ended().await);
                 },
                 wished = self.wished.changed() => if wished.is_err() {
                     return Ok(Next::End);
@@ -245,23 +245,23 @@ impl Running {
 
     /// Creates the node and watches it while it exists. It can be restarted after cancellation.
     async fn hold(&mut self) -> Result<Next, ClientError> {
-        let (node, existed) = self.keeper.create(&self.data).await?;
+        let (node, existed) = self.maintainer.create(&self.data).await?;
         if existed {
-            match self.keeper.client.set(&node, &self.data, -1).await {
+            match self.maintainer.client.set(&node, &self.data, -1).await {
                 Err(error) if error.is(ErrorCode::NoNode) => return Ok(Next::Create),
                 result => result?,
             };
         }
         // By then the server has closed the connection that lost a response.
-        let sure_at = Instant::now() + self.keeper.client.session_timeout();
-        if self.keeper.unsure {
-            self.keeper.remove_twins().await?;
+        let sure_at = Instant::now() + self.maintainer.client.session_timeout();
+        if self.maintainer.unsure {
+            self.maintainer.remove_twins().await?;
         }
         loop {
             self.write(&node).await?;
-            let (stat, mut changed) = self.keeper.client.exists_and_watch(&node).await?;
+            let (stat, mut changed) = self.maintainer.client.exists_and_watch(&node).await?;
             let Some(stat) = stat else { break };
-            let of_another = self.keeper.is_of_another(stat.ephemeral_owner);
+            let of_another = self.maintainer.is_of_another(stat.ephemeral_owner);
             self.tell.send_modify(|told| told.path = Some(node.clone()));
             self.tell(if of_another { NodeState::OfAnother } else { NodeState::There });
             tokio::select! {
@@ -271,9 +271,9 @@ impl Running {
                 wished = self.wished.changed() => if wished.is_err() {
                     return Ok(Next::End);
                 },
-                () = sleep_until(sure_at), if self.keeper.unsure => {
-                    self.keeper.remove_twins().await?;
-                    self.keeper.unsure = false;
+                () = sleep_until(sure_at), if self.maintainer.unsure => {
+                    self.maintainer.remove_twins().await?;
+                    self.maintainer.unsure = false;
                 }
             }
         }
@@ -288,14 +288,14 @@ impl Running {
             wish if wish.version == self.settled => return Ok(()),
             wish => (wish.data.clone(), wish.version),
         };
-        match self.keeper.client.set(node, &data, -1).await {
+        match self.maintainer.client.set(node, &data, -1).await {
             Ok(_) => {
                 self.data = data;
                 self.tell.send_modify(|told| told.written = version);
             }
             Err(error) if error.is(ErrorCode::NoNode) => return Ok(()),
             Err(error @ ClientError::TooManyRequests { .. }) => return Err(error),
-            Err(error) if is_for_want_of_a_server(&error) || self.keeper.client.current_state().is_final() => {
+            Err(error) if is_for_want_of_a_server(&error) || self.maintainer.client.current_state().is_final() => {
                 return Err(error);
             }
             Err(error) => self.tell.send_modify(|told| told.refused = Some((version, error))),

@@ -26,7 +26,7 @@ const PAUSE: Duration = Duration::from_millis(10);
 /// The limit on events per batch.
 const EVENTS_PER_TURN: usize = 4096;
 
-pub struct Keeper {
+pub struct Refresher {
     shared: Arc<Shared>,
     client: Client,
     path: String,
@@ -59,10 +59,10 @@ enum Heard {
     State(Option<SessionState>),
 }
 
-impl Keeper {
-    pub fn new(shared: Arc<Shared>, client: &Client, path: &str, extent: Extent) -> Keeper {
+impl Refresher {
+    pub fn new(shared: Arc<Shared>, client: &Client, path: &str, extent: Extent) -> Refresher {
         let (client, path) = (client.clone(), path.to_string());
-        Keeper { shared, client, path, extent, due: Due::default(), connected: false, one_by_one: false }
+        Refresher { shared, client, path, extent, due: Due::default(), connected: false, one_by_one: false }
     }
 
     /// Runs until the session ends or the server rejects a request.
