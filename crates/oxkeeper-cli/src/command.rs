@@ -116,9 +116,14 @@ impl Table {
         self.iter().find(|command| command.name == name)
     }
 
+    /// The command that `name` is likely a misspelling of.
+    pub fn nearest(self, name: &str) -> Option<&'static str> {
+        nearest_among(name, self.iter().map(|command| command.name))
+    }
+
     /// What follows the name of an unknown command in a message.
     pub fn advice(self, name: &str) -> String {
-        let nearest = nearest_among(name, self.iter().map(|command| command.name));
+        let nearest = self.nearest(name);
         format!("{}'help' lists the commands", nearest.map_or(String::new(), |name| format!("did you mean '{name}'? ")))
     }
 

@@ -49,11 +49,12 @@ pub async fn run(shell: &mut Shell, table: Table, words: &[String]) -> Outcome {
     let wants_usage = shell.options.is_zkcli && words == ["help"];
     let Some(command) = table.find(name).filter(|_| !wants_usage) else {
         let (advice, zkcli) = (table.advice(name), format!("Command not found: Command not found {name}"));
-        let message = match (shell.is_interactive && !wants_usage, shell.options.is_zkcli) {
+        let is_typo = !shell.options.is_zkcli && table.nearest(name).is_some();
+        let message = match (shell.is_interactive && !wants_usage, is_typo) {
             (true, _) => format!("unknown command '{name}'; {advice}"),
             // Scripts may look for ZooKeeper's line.
-            (false, false) => format!("{zkcli}\n{advice}"),
-            (false, true) => format!("{}\n{zkcli}", table.usage()),
+            (false, true) => format!("{zkcli}\n{advice}"),
+            (false, false) => format!("{}\n{zkcli}", table.usage()),
         };
         return Err(Failure { message, exit_code: EXIT_NOT_FOUND });
     };
