@@ -75,6 +75,8 @@ impl Leader {
         let Some(learner) = self.learners.get(&link) else { return };
         let State::Reading { last } = learner.state else { return };
         let plan = sync_plan::choose_with_log(&core.history, last, txns, core.options.force_snapshot_sync);
+        // If the snapshot has to wait for a slot, the log is not read again.
+        let last = if plan == SyncPlan::Snap { Zxid::NONE } else { last };
         self.carry_out(core, now, Planned { link, last, plan, older: txns.unwrap_or_default() }, out);
         self.synchronise_waiting(core, now, out);
     }

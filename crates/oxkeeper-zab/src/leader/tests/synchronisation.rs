@@ -204,6 +204,25 @@ fn a_log_that_is_not_available_leads_to_a_snapshot() {
 }
 
 #[test]
+fn an_observer_that_waits_for_a_snapshot_slot_does_not_reread_the_log() {
+    let mut found = durable(6);
+    found.recent.clear();
+    found.recent_after = z(1, 6);
+    let mut l = Bench::with(ZabOptions { snapshot_syncs_max: 1, ..options() }, found);
+    l.elect(1);
+    l.join(2, 2, 1);
+    l.disk();
+    l.ack_epoch(2, Some(1), z(1, 6));
+    for (link, expected) in [(4, &["freeze for 4"][..]), (5, &[])] {
+        l.step(Input::LearnerConnected { link: LinkId(link) });
+        l.packet(link, hello(link as i64, 1));
+        assert_eq!(l.ack_epoch(link, Some(1), z(1, 2)), [format!("read behind 1.2 for {link}")]);
+        assert_eq!(l.step(Input::HistoryRead { link: LinkId(link), after: z(1, 2), txns: None }), expected);
+    }
+    assert_eq!(l.closed(4), ["freeze for 5"]);
+}
+
+#[test]
 fn only_observers_wait_for_sync_slot() {
     // QP080, so many observers are brought up to date at a time.
     let mut l = Bench::established_with(ZabOptions { snapshot_syncs_max: 1, diff_syncs_max: 1, ..options() }, 3);
