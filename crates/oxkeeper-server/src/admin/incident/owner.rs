@@ -52,7 +52,7 @@ fn recognise(name: &str) -> (Recipe, Option<u64>) {
     let Some((prefix, digits)) = split.filter(|(_, digits)| digits.bytes().all(|byte| byte.is_ascii_digit())) else {
         return (Recipe::Plain, None);
     };
-    // `block-` is no lock.
+    // `block-` is not a lock.
     let ends_with = |mark: &str| {
         prefix.strip_suffix(mark).is_some_and(|rest| mark.starts_with('_') || !rest.ends_with(char::is_alphabetic))
     };
@@ -194,10 +194,15 @@ impl Service {
         }
         let is_lock = |queue: &str| queue != top && children.iter().any(Contender::is_queued);
         let Some((leases, queue)) = parts.filter(|(_, queue)| !is_lock(queue)) else { return Ok(judge_lock(children)) };
-        let mut part = |path: &str| match self.contenders(caller, path, limit, notes) {
-            // An empty container is deleted.
-            Err(Error(ErrorKind::NotFound, _)) => Ok(Vec::new()),
-            listed => listed,
+        let mut children = Some(children);
+        let mut part = |path: &str| {
+            let listed =
+                children.take_if(|_| path == top).map_or_else(|| self.contenders(caller, path, limit, notes), Ok);
+            match listed {
+                // An empty container is deleted.
+                Err(Error(ErrorKind::NotFound, _)) => Ok(Vec::new()),
+                listed => listed,
+            }
         };
         Ok(judge_semaphore(part(&leases)?, part(&queue)?))
     }
