@@ -68,7 +68,7 @@ fn handler(signal: Signal) -> libc::sighandler_t {
     }
 }
 
-/// Whether this process was started by `nohup`, or in a like way.
+/// Whether this process ignores SIGHUP, as under `nohup`.
 pub fn ignores_hangup() -> bool {
     handler(Signal::HUP) == libc::SIG_IGN
 }

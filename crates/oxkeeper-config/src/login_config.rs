@@ -8,7 +8,6 @@ use crate::properties;
 use crate::report::{At, ConfigError};
 use crate::sources::ReadFile;
 use std::collections::BTreeMap;
-use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 const PROPERTY: &str = "java.security.auth.login.config";
@@ -122,7 +121,7 @@ impl Security<'_, '_> {
         let Some(extra) = self.system.get("java.security.properties").filter(|_| may_override) else { return Ok(()) };
         let name = expand(extra.strip_prefix('=').unwrap_or(extra), self.system);
         if name.contains("${") || name.contains("://") && !name.starts_with("file:") {
-            return Err(unreadable(name.into(), "it is no local file"));
+            return Err(unreadable(name.into(), "it is not a local file"));
         }
         // With two equals signs, the file replaces the JDK's, provided that it exists.
         let replaced = extra.starts_with('=').then(|| std::mem::take(&mut self.values));
@@ -137,13 +136,8 @@ impl Security<'_, '_> {
         if depth > INCLUDE_DEPTH_MAX {
             return Err(unreadable(path.into(), "its includes are circular"));
         }
-        let text = match (self.read_file)(path) {
-            Ok(Some(text)) => text,
-            Err(error) if error.kind() != ErrorKind::NotADirectory => {
-                return Err(unreadable(path.into(), &error.to_string()));
-            }
-            _ => return Ok(false),
-        };
+        let text = (self.read_file)(path).map_err(|error| unreadable(path.into(), &error.to_string()))?;
+        let Some(text) = text else { return Ok(false) };
         let at = |line| At { source: path.display().to_string(), line: Some(line) };
         for entry in properties::parse_all(&text).map_err(|bad| ConfigError::Escape { at: at(bad.line) })? {
             if entry.key != "include" {
@@ -225,7 +219,7 @@ mod tests {
             ("", "login.config.url.1=file:/a\nlogin.config.url.2=file:/b", "java.security:2: Java would merge file:/b"),
             ("-Djava.security.auth.login.config=/b", "login.config.url.1=file:/a", "Java would merge file:/a"),
             ("", "login.configuration.provider=com.example.Vault", "com.example.Vault cannot be loaded"),
-            ("-Djava.security.properties=http://localhost/s", "", "it is no local file"),
+            ("-Djava.security.properties=http://localhost/s", "", "it is not a local file"),
             ("", "include java.security", "circular"),
             ("", "include /gone", "includes it, but it does not exist"),
             ("-Djava.security.auth.login.config==/b", "policy.allowSystemProperty=false", "makes Java ignore"),

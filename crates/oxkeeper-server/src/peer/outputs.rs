@@ -213,7 +213,7 @@ impl Peers {
         }
     }
 
-    /// Leaves out learners that are no members: a backup, or a server that a reconfig has removed.
+    /// Leaves out learners that are not members: a backup, or a server that a reconfig has removed.
     pub(crate) fn record_loss(&self, event: Event) {
         if event.member.is_some_and(|id| self.shared.directory.get().members.contains_key(&ServerId(id))) {
             self.shared.core.incidents.journal.record(event);
