@@ -19,6 +19,7 @@ mod transfer;
 use bytes::Bytes;
 use cluster::{Cluster, Got};
 use oxkeeper_proto::client::{CreateRequest, PathWatchRequest, SetDataRequest};
+use oxkeeper_proto::extension::message::is_transfer_packet;
 use oxkeeper_proto::quorum::{Forwarded, Packet, Revalidate};
 use oxkeeper_proto::txn::TxnEntry;
 use oxkeeper_replica::{Input, Mode};
@@ -300,8 +301,9 @@ fn old_connection_is_not_forwarded_after_reconnect() {
     assert_eq!(c.take(here, old), [Got::Closed], "before the leader answers");
     c.send(here, old, 1, SET, |_| {});
     c.run_until("silence", Cluster::is_idle);
+    // Lease renewals travel as REQUEST packets too.
     let is_request =
-        |(_, _, packet): &(i64, i64, Packet)| matches!(packet, Packet::Request { request, .. } if request.op == SET);
+        |(_, _, packet): &(i64, i64, Packet)| matches!(packet, Packet::Request { .. }) && !is_transfer_packet(packet);
     assert!(!c.sent.iter().any(is_request));
 }
 
