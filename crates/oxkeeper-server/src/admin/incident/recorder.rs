@@ -35,6 +35,8 @@ impl Service {
         };
         self.journal().enable(stored);
         self.journal().record(start);
+        // At once, so that a server that crashes right after each start shows it.
+        self.store_journal();
         if self.server().role() == Mode::Standalone {
             self.record_first_baseline();
         }
