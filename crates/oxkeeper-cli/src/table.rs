@@ -50,6 +50,7 @@ pub static COMMANDS: Table = Table(&[
     &commands::sessions::SESSION,
     &commands::sessions::OWNER,
     &commands::sessions::KILL,
+    &commands::limit::COMMAND,
     &commands::changes::COMMAND,
     &commands::recover::COMMAND,
     &commands::events::COMMAND,

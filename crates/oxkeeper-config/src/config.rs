@@ -14,6 +14,7 @@ use crate::options::{self, Status};
 use crate::reader::Reader;
 use crate::report::{ConfigError, Warning};
 use crate::settings::admin::{AdminServer, Audit, Metrics, ServerLog, StallDetector};
+use crate::settings::budgets::Budgets;
 use crate::settings::checked;
 use crate::settings::client::{ClientEdge, Limits, Sessions};
 use crate::settings::console::Console;
@@ -62,6 +63,7 @@ pub struct ServerConfig {
     pub canonicalizes_member_hosts: bool,
     /// `fips-mode` is set to true, rather than true by default.
     pub requests_fips_mode: bool,
+    pub budgets: Budgets,
 }
 
 impl Deref for ServerConfig {
@@ -115,6 +117,7 @@ impl ServerConfig {
             quorum_crl_file: r.path("ssl.quorum.crl.location"),
             canonicalizes_member_hosts: r.flag("kerberos.canonicalizeHostNames")?,
             requests_fips_mode: r.is_set("fips-mode") && base.security.fips_mode,
+            budgets: Budgets::read(r)?,
             base,
         })
     }

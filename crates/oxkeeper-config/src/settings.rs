@@ -1,6 +1,7 @@
 //! The typed groups of [`crate::Config`], each with the function that reads it.
 
 pub(crate) mod admin;
+pub(crate) mod budgets;
 pub(crate) mod client;
 pub(crate) mod console;
 pub(crate) mod diagnostics;

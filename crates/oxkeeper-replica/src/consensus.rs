@@ -42,6 +42,10 @@ impl Consensus {
         (self.role == RoleChange::Looking).then_some(self.role_since)
     }
 
+    pub fn leading_since(&self) -> Option<Millis> {
+        self.is_leading().then_some(self.role_since)
+    }
+
     pub fn is_leading(&self) -> bool {
         matches!(self.role, RoleChange::Leading { .. })
     }

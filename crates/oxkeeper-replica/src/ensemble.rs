@@ -20,7 +20,7 @@ use crate::input::Now;
 use crate::leadership::DisconnectReason;
 use crate::lease::{self, Lease};
 use crate::output::{CloseReason, Effects, Mode, Outputs, PeerOutput};
-use crate::pipeline::flight::{ClientSync, DISK_FULL, Flight, MOVE_XID, Origin, Proposed};
+use crate::pipeline::flight::{ClientSync, Flight, MOVE_XID, NO_SPACE, Origin, Proposed};
 use crate::pipeline::prep::{PrepRequest, Prepared};
 use crate::service::Service;
 use crate::session::Speaker;
@@ -381,8 +381,8 @@ impl Ensemble {
             _ => return self.propose_refusal(cx, service, session, xid, ErrorCode::Unimplemented),
         };
         let session_check = sessions.check_forwarded(session, link);
-        if session_check.is_ok() && service.lacks_space_for(op, body) {
-            return self.propose_refusal(cx, service, session, xid, DISK_FULL);
+        if session_check.is_ok() && service.lacks_space_for(cx.tree, op, body) {
+            return self.propose_refusal(cx, service, session, xid, NO_SPACE);
         }
         let request = PrepRequest { xid, auth, session_check, ..PrepRequest::own(session, op, body) };
         self.propose(cx, service, Origin::Learner(link), &request);

@@ -27,6 +27,8 @@ pub enum Event {
     Start,
     /// The bytes of transactions that the local disk can still take, if known. Sent before each batch of inputs.
     DiskRoom(Option<u64>),
+    /// The most that the tree may [need](oxkeeper_tree::Memory::needed) from now on, if its memory is limited.
+    MemoryBudget(Option<u64>),
     /// The response to [`crate::Signals::query_oracle`]: whether this server may serve without the other voter.
     Oracle {
         is_granted: bool,

@@ -32,6 +32,8 @@ pub struct Setup {
     pub local_session_upgrading: bool,
     /// `keepConnectionsOnLeaderLoss`. The I/O layer must then serve no request while the mode is [`crate::Mode::Looking`].
     pub keep_connections: bool,
+    /// `maxSessionEphemerals`
+    pub session_ephemerals_max: Option<usize>,
 }
 
 impl Setup {

@@ -17,7 +17,7 @@ use crate::report::{Report, WriteStats};
 use crate::service::Service;
 use crate::session::ExpiryBuckets;
 use crate::snapshots::Snapshots;
-use crate::space::DiskSpace;
+use crate::space::{Shortage, Space};
 use crate::state::State;
 use crate::step::Step;
 use crate::transfer::{TransferError, TransferGoal, TransferResult, command};
@@ -60,10 +60,11 @@ impl Replica {
         }
         let service = Service {
             clients,
-            writes: Writes::new(options.seed),
+            writes: Writes::new(options.seed, setup.session_ephemerals_max),
             flight: Flight::new(tree.last_processed()),
             snapshots: Snapshots::new(&options, setup.proportional_snapshots, setup.replayed, setup.snapshot_wanted),
-            space: DiskSpace::default(),
+            space: Space::default(),
+            is_standalone: ensemble.is_none(),
             reaper: Reaper::new(&options, now.monotonic),
             options,
         };
@@ -93,8 +94,12 @@ impl Replica {
         }
         let first_delivery = effects.io.deliveries.len();
         self.service.apply_batch(tree, watches, now, &mut effects.io);
+        let has_memory_changed = self.service.space.measure(tree);
         let cx = &mut Step::new(tree, now, effects);
         if let Some(ensemble) = &mut self.ensemble {
+            if has_memory_changed {
+                ensemble.review_space(cx, &mut self.service);
+            }
             if !cx.out.digest_mismatches.is_empty() {
                 ensemble.on_digest_mismatch(cx, &mut self.service);
             }
@@ -103,7 +108,7 @@ impl Replica {
         for request in self.service.clients.resume_local_requests(cx, first_delivery) {
             self.on_request(cx, request);
         }
-        self.service.snapshots.thaw_released(tree);
+        self.service.snapshots.thaw_released(tree, now.monotonic);
         if let Some(ensemble) = &mut self.ensemble {
             ensemble.after_apply(tree, now, &mut self.service, effects);
         }
@@ -114,7 +119,7 @@ impl Replica {
 
     /// The monotonic time at which the next [`Input::Tick`] is due.
     pub fn next_deadline(&self) -> Millis {
-        let Service { clients, reaper, .. } = &self.service;
+        let Service { clients, reaper, snapshots, .. } = &self.service;
         let deadline = match &self.ensemble {
             None => reaper.next_deadline(),
             Some(ensemble) if clients.expires_global() => {
@@ -122,7 +127,7 @@ impl Replica {
             }
             Some(ensemble) => ensemble.next_deadline(&self.service),
         };
-        clients.next_deadline().map_or(deadline, |expiry| expiry.min(deadline))
+        [clients.next_deadline(), snapshots.next_deadline()].into_iter().flatten().fold(deadline, Millis::min)
     }
 
     pub fn options(&self) -> &Options {
@@ -168,7 +173,12 @@ impl Replica {
 
     /// Whether this server's clients are refused writes that add data.
     pub fn refuses_growth(&self) -> bool {
-        self.service.refuses_growth()
+        self.shortage() != Shortage::None
+    }
+
+    /// Why they are.
+    pub fn shortage(&self) -> Shortage {
+        self.service.shortage()
     }
 
     /// Until the server is synchronised its tree may hold uncommitted transactions, which no snapshot may contain.
@@ -194,10 +204,12 @@ impl Replica {
                 }
             }
             (Event::DiskRoom(room), ensemble) => {
-                service.space.set_room(room);
-                if let Some(ensemble) = ensemble {
-                    ensemble.review_space(cx, service);
-                }
+                service.space.set_disk_room(room);
+                ensemble.iter_mut().for_each(|ensemble| ensemble.review_space(cx, service));
+            }
+            (Event::MemoryBudget(budget), ensemble) => {
+                service.space.set_memory_budget(budget, cx.tree);
+                ensemble.iter_mut().for_each(|ensemble| ensemble.review_space(cx, service));
             }
             (_, None) => {}
             (Event::Start, Some(ensemble)) => ensemble.drive(cx, service, ZabEvent::Start),
@@ -242,6 +254,7 @@ impl Replica {
     }
 
     fn on_tick(&mut self, cx: &mut Step) {
+        self.service.snapshots.on_tick();
         if let Some(ensemble) = &mut self.ensemble {
             ensemble.on_tick(cx, &mut self.service);
         }
@@ -325,7 +338,8 @@ impl Replica {
             }
             request = next;
         }
-        let (lacks_space, upstream) = (self.service.lacks_space_for(request.op, &request.body), self.upstream());
+        let (lacks_space, upstream) =
+            (self.service.lacks_space_for(cx.tree, request.op, &request.body), self.upstream());
         match self.service.clients.on_request(cx, request, lacks_space, upstream) {
             Some(Accepted::Write { request, origin, session_check }) => {
                 let Submitted { session, xid, op, ref body, ref auth, .. } = request;

@@ -10,7 +10,7 @@ use crate::pipeline::writes::Writes;
 use crate::reaper::Reaper;
 use crate::reconfigure;
 use crate::snapshots::Snapshots;
-use crate::space::DiskSpace;
+use crate::space::{self, Shortage, Space};
 use crate::step::Step;
 use crate::watch::WatchTable;
 use oxkeeper_proto::txn::Txn;
@@ -31,7 +31,8 @@ pub(crate) struct Service {
     pub writes: Writes,
     pub flight: Flight,
     pub snapshots: Snapshots,
-    pub space: DiskSpace,
+    pub space: Space,
+    pub is_standalone: bool,
     pub reaper: Reaper,
 }
 
@@ -127,14 +128,16 @@ impl Service {
         self.clients.resume(cx);
     }
 
-    /// Whether this server's clients are refused writes that add data.
-    pub fn refuses_growth(&self) -> bool {
-        self.space.refuses_growth(self.clients.is_primary())
+    /// For which shortage this server's clients are refused.
+    #[inline]
+    pub fn shortage(&self) -> Shortage {
+        self.space.refusal(self.is_standalone, self.clients.is_primary())
     }
 
     #[inline]
-    pub fn lacks_space_for(&self, op: OpCode, body: &[u8]) -> bool {
-        self.refuses_growth() && crate::space::adds_data(op, body)
+    pub fn lacks_space_for(&self, tree: &Tree, op: OpCode, body: &[u8]) -> bool {
+        let shortage = self.shortage();
+        shortage != Shortage::None && space::needs_more(shortage, tree, op, body)
     }
 }
 

@@ -5,8 +5,8 @@ use crate::output::{Control, Outputs};
 use crate::pipeline::snapshot_policy::SnapshotPolicy;
 use crate::report::Counters;
 use oxkeeper_tree::{ImageId, Tree};
-use oxkeeper_types::Zxid;
 use oxkeeper_types::persist::Persist;
+use oxkeeper_types::{Millis, Zxid};
 
 /// Below this size, snapshots follow `snapCount` and `snapSizeLimitInKb` alone.
 const LARGE_TREE_BYTES: u64 = 16 << 20;
@@ -29,6 +29,9 @@ pub(crate) struct Snapshots {
     writing: Option<ImageId>,
     /// Images that the disk or a learner no longer needs. Thawing them takes the write lock.
     released: Vec<ImageId>,
+    /// When to free more pre-images of thawed images, so that an idle server frees them too.
+    free_at: Option<Millis>,
+    is_free_due: bool,
     last: Option<Zxid>,
     started: u64,
     skipped: u64,
@@ -50,6 +53,8 @@ impl Snapshots {
             is_due,
             writing: None,
             released: Vec::new(),
+            free_at: None,
+            is_free_due: false,
             last: None,
             started: 0,
             skipped: 0,
@@ -110,17 +115,29 @@ impl Snapshots {
         self.released.push(image);
     }
 
-    pub fn has_released(&self) -> bool {
-        !self.released.is_empty()
+    pub fn next_deadline(&self) -> Option<Millis> {
+        self.free_at
     }
 
-    pub fn thaw_released(&mut self, tree: &mut Tree) {
+    pub fn on_tick(&mut self) {
+        self.is_free_due |= self.free_at.take().is_some();
+    }
+
+    pub fn has_released(&self) -> bool {
+        !self.released.is_empty() || self.is_free_due
+    }
+
+    pub fn thaw_released(&mut self, tree: &mut Tree, now: Millis) {
+        if !self.has_released() {
+            return;
+        }
         for image in self.released.drain(..) {
             // A replaced tree takes its images with it.
             if tree.has_image(image) {
                 tree.thaw(image);
             }
         }
+        (self.is_free_due, self.free_at) = (false, tree.free_thawed().then_some(now + Millis(1)));
     }
 }
 

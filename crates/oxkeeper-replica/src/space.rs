@@ -1,56 +1,96 @@
-//! Full disks: while the leader or a quorum is short of space, writes that add data are refused.
+//! Full disks and full memory: while a quorum is short of either, writes that need more of it are refused.
 //!
-//! Followers report a full disk to the leader, and the leader notifies its learners when it refuses growth. They then
+//! Followers report a shortage to the leader, and the leader notifies its learners when it refuses growth. They then
 //! refuse it themselves, because a refusal by the leader is a transaction, and a client that retries in a loop would
-//! use up the reserve with those. A peer without the capability flag counts as having room.
+//! use up the reserve with those. A peer without the capability flag counts as having room. A leader that is shorter than
+//! a quorum of its followers continues from its reserve, and hands over to one of them.
 
 use crate::consensus::Consensus;
 use crate::output::Outputs;
 use crate::step::Step;
-use oxkeeper_proto::client::MultiOp;
 use oxkeeper_proto::client::keeper::{Write, Writes};
+use oxkeeper_proto::client::{MultiOp, SetAclRequest, SetDataRequest};
 use oxkeeper_proto::extension::capability::DISK_SPACE;
-use oxkeeper_proto::extension::message::SpaceReport;
+use oxkeeper_proto::jute::Reader;
 use oxkeeper_proto::quorum::{Forwarded, Packet};
-use oxkeeper_types::{Millis, OpCode, ServerId};
-use oxkeeper_zab::{LinkId, Zab, ZabReport};
-use std::collections::{BTreeMap, BTreeSet};
+use oxkeeper_tree::Tree;
+use oxkeeper_types::{Millis, OpCode, ServerId, Zxid};
+use oxkeeper_zab::{LearnerReport, LinkId, Zab, ZabReport};
+use std::collections::BTreeMap;
 
-pub use oxkeeper_proto::extension::message::is_space_packet;
+pub use oxkeeper_proto::extension::message::{Shortage, is_space_packet};
 
-/// Disks tend to fill together, so a full leader waits for its followers' reports before it transfers its role.
+/// Members tend to fill together, so an idle leader waits this long for its followers' reports before it hands over.
 const TRANSFER_DELAY: Millis = Millis(500);
 const TRANSFER_RETRY: Millis = Millis(5000);
+/// For this long, a new leader assumes that a voter that has not joined yet has room.
+const JOIN_GRACE: Millis = Millis(1000);
+
+/// The most memory that a leader's tree may need while it hands over.
+pub const fn memory_ceiling(budget: u64) -> u64 {
+    budget.saturating_add(budget / 16)
+}
 
 #[derive(Debug, Default)]
-pub(crate) struct DiskSpace {
+pub(crate) struct Space {
     /// Bytes of transactions that the local disk can still take; `None` if that is unknown.
-    room: Option<u64>,
+    disk_room: Option<u64>,
+    memory_budget: Option<u64>,
+    is_memory_full: bool,
+    is_above_ceiling: bool,
     /// The links that have the capability.
     peers: BTreeMap<LinkId, Peer>,
-    /// A learner's leader refuses growth, or a leader has no quorum with room.
-    is_ensemble_full: bool,
-    transfer_at: Option<Millis>,
+    /// What this member refuses: the leader's decision.
+    decided: Shortage,
+    handover: Option<Handover>,
 }
 
 /// The last report in each direction.
 #[derive(Clone, Copy, PartialEq, Debug, Default)]
 struct Peer {
-    received_full: bool,
-    sent_full: bool,
+    received: Shortage,
+    sent: Shortage,
 }
 
-impl DiskSpace {
-    pub fn set_room(&mut self, room: Option<u64>) {
-        self.room = room;
+#[derive(Debug)]
+struct Handover {
+    due: Millis,
+    /// A follower that acknowledges a later proposal has already reported a shortage that it shares. `None` after an attempt.
+    short_at: Option<Zxid>,
+}
+
+impl Space {
+    pub fn set_disk_room(&mut self, room: Option<u64>) {
+        self.disk_room = room;
     }
 
-    pub fn refuses_growth(&self, is_primary: bool) -> bool {
-        self.is_ensemble_full || (self.is_full() && is_primary)
+    pub fn set_memory_budget(&mut self, budget: Option<u64>, tree: &Tree) {
+        (self.memory_budget, self.is_memory_full, self.is_above_ceiling) = (budget, false, false);
+        self.measure(tree);
+    }
+
+    /// Call this when the tree has changed. Returns whether its memory has become full, or has room again.
+    #[inline]
+    pub fn measure(&mut self, tree: &Tree) -> bool {
+        let Some(budget) = self.memory_budget else { return false };
+        let needed = tree.memory().needed();
+        self.is_above_ceiling = needed >= memory_ceiling(budget);
+        std::mem::replace(&mut self.is_memory_full, needed >= budget) != self.is_memory_full
+    }
+
+    /// For which shortage this server's clients are refused.
+    #[inline]
+    pub fn refusal(&self, is_standalone: bool, is_primary: bool) -> Shortage {
+        match () {
+            () if is_standalone => self.own(),
+            // Unlike a disk, memory cannot wait for room.
+            () if is_primary && self.is_above_ceiling => self.decided.max(Shortage::Memory),
+            () => self.decided,
+        }
     }
 
     pub fn on_logged(&mut self, bytes: usize) {
-        self.room = self.room.map(|room| room.saturating_sub(bytes as u64));
+        self.disk_room = self.disk_room.map(|room| room.saturating_sub(bytes as u64));
     }
 
     pub fn on_handshake(&mut self, zab: &Zab, link: LinkId, protocol_version: i32) {
@@ -60,82 +100,112 @@ impl DiskSpace {
         }
     }
 
-    /// Whether the packet is for [`DiskSpace::on_report`].
+    /// Whether the packet is for [`Space::on_report`].
     #[inline]
     pub fn accepts(&self, link: LinkId, packet: &Packet) -> bool {
         is_space_packet(packet) && self.peers.contains_key(&link)
     }
 
     pub fn on_report(&mut self, link: LinkId, request: &Forwarded) -> Result<(), String> {
-        let Some(report) = SpaceReport::decode(request) else {
+        let Some(shortage) = Shortage::decode(request) else {
             return Err(format!("disk space report {}: expected 0 or 1", request.xid.0));
         };
-        self.peers.entry(link).and_modify(|peer| peer.received_full = report.is_full);
+        self.peers.entry(link).and_modify(|peer| peer.received = shortage);
         Ok(())
     }
 
-    /// Decides whether growth is refused, and sends the reports that have changed. Returns the followers with room if it is
-    /// time for a full leader to transfer its role.
-    pub fn review(&mut self, cx: &mut Step, consensus: &Consensus) -> Option<BTreeSet<ServerId>> {
-        self.is_ensemble_full = false;
-        let transfer_at = self.transfer_at.take();
-        if !self.is_full() && self.peers.values().all(|peer| *peer == Peer::default()) {
+    /// Decides what is refused, and sends the reports that have changed. Returns the followers that could take over, if it is
+    /// time for a short leader to hand over.
+    pub fn review(&mut self, cx: &mut Step, consensus: &Consensus) -> Option<Vec<ServerId>> {
+        self.decided = Shortage::None;
+        let (own, handover) = (self.own(), self.handover.take());
+        if own == Shortage::None && self.peers.values().all(|peer| *peer == Peer::default()) {
             return None;
         }
         let (zab, now) = (consensus.zab(), cx.now.monotonic);
         self.peers.retain(|link, _| zab.has_link(*link));
-        if !consensus.is_leading() {
+        let Some(leading_since) = consensus.leading_since() else {
             let link = zab.leader_link().filter(|_| consensus.is_synced())?;
-            self.is_ensemble_full = !self.has_room(link);
-            self.report(link, self.is_full(), cx.out);
+            self.decided = self.reported_by(link);
+            self.report(link, own, cx.out);
             return None;
-        }
+        };
         let ZabReport { me, mut learners, .. } = zab.report();
         learners.retain(|learner| learner.synced);
-        let with_room: BTreeSet<ServerId> =
-            learners.iter().filter(|l| !l.observer && self.has_room(l.link)).map(|l| l.server).collect();
-        let has_quorum = zab.quorum_rules().contains_where(|voter| voter == me || with_room.contains(&voter));
+        let followers = learners.iter().filter(|learner| !learner.observer);
+        let mut voters = BTreeMap::from_iter(followers.map(|learner| (learner.server, self.reported_by(learner.link))));
+        voters.insert(me, own);
+        let is_new = now < leading_since + JOIN_GRACE;
+        let has_quorum = |level: &Shortage| {
+            zab.quorum_rules().contains_where(|voter| voters.get(&voter).map_or(is_new, |reported| reported <= level))
+        };
         // A quorum that is merely catching up is no reason to refuse.
-        self.is_ensemble_full = !has_quorum && learners.iter().any(|l| !l.observer && !self.has_room(l.link));
+        let worst = voters.values().copied().max().unwrap_or(own);
+        self.decided = [Shortage::None, Shortage::Memory].into_iter().find(has_quorum).unwrap_or(worst);
         for learner in &learners {
-            self.report(learner.link, self.is_ensemble_full || self.is_full(), cx.out);
+            self.report(learner.link, self.refusal(false, true), cx.out);
         }
-        if !self.is_full() || !zab.quorum_rules().contains(&with_room) {
+
+        learners.retain(|learner| !learner.observer && self.reported_by(learner.link) <= self.decided);
+        let form_quorum = |is_ready: &dyn Fn(&LearnerReport) -> bool| {
+            zab.quorum_rules().contains_where(|voter| learners.iter().any(|l| l.server == voter && is_ready(l)))
+        };
+        if own <= self.decided || !form_quorum(&|_| true) {
             return None;
         }
-        let due = transfer_at.unwrap_or(now + TRANSFER_DELAY);
-        self.transfer_at = Some(if now < due { due } else { now + TRANSFER_RETRY });
-        (now >= due).then_some(with_room)
+        let handover = handover.unwrap_or(Handover { due: now + TRANSFER_DELAY, short_at: Some(zab.last_logged()) });
+        let later = handover.short_at.and_then(Zxid::next).filter(|zxid| *zxid <= zab.last_logged());
+        let is_due = now >= handover.due
+            || later.is_some_and(|zxid| form_quorum(&|learner| zab.has_acknowledged(learner.link, zxid)));
+        self.handover = Some(if is_due { Handover { due: now + TRANSFER_RETRY, short_at: None } } else { handover });
+        let mut candidates = Vec::from_iter(learners.iter().map(|learner| learner.server));
+        candidates.sort_unstable();
+        is_due.then_some(candidates)
     }
 
-    fn is_full(&self) -> bool {
-        self.room == Some(0)
+    #[inline]
+    fn own(&self) -> Shortage {
+        match (self.disk_room, self.is_memory_full) {
+            (Some(0), _) => Shortage::Disk,
+            (_, true) => Shortage::Memory,
+            _ => Shortage::None,
+        }
     }
 
-    fn has_room(&self, link: LinkId) -> bool {
-        self.peers.get(&link).is_none_or(|peer| !peer.received_full)
+    fn reported_by(&self, link: LinkId) -> Shortage {
+        self.peers.get(&link).map_or(Shortage::None, |peer| peer.received)
     }
 
-    fn report(&mut self, link: LinkId, is_full: bool, out: &mut Outputs) {
-        if let Some(peer) = self.peers.get_mut(&link).filter(|peer| peer.sent_full != is_full) {
-            peer.sent_full = is_full;
-            out.send_packet(link, SpaceReport { is_full }.encode());
+    fn report(&mut self, link: LinkId, shortage: Shortage, out: &mut Outputs) {
+        if let Some(peer) = self.peers.get_mut(&link).filter(|peer| peer.sent != shortage) {
+            peer.sent = shortage;
+            out.send_packet(link, shortage.encode());
         }
     }
 }
 
-/// Any update counts, even one that shrinks a node, because it is the log that fills the disk.
-pub(crate) fn adds_data(op: OpCode, body: &[u8]) -> bool {
+/// Whether a write needs more of what is short. For the disk any update counts, because it is the log that fills it.
+#[cold]
+pub(crate) fn needs_more(shortage: Shortage, tree: &Tree, op: OpCode, body: &[u8]) -> bool {
     use OpCode::{Create, Create2, CreateContainer, CreateTtl, Multi, SetAcl, SetData};
-    let adds_nothing = |part: &Write| {
-        matches!(
-            part,
-            Write::Standard(MultiOp::Delete(_) | MultiOp::Check(_)) | Write::CheckNotExists(_) | Write::CheckStat(..)
-        )
+    let is_disk = shortage == Shortage::Disk;
+    let grows = |request: &SetDataRequest| {
+        let length = |data: Option<&[u8]>| data.map_or(0, <[u8]>::len);
+        is_disk || tree.node(&request.path).is_some_and(|node| length(request.data) > length(node.data()))
     };
+    let part_grows = |part: &Write| match part {
+        Write::Standard(MultiOp::Delete(_) | MultiOp::Check(_)) | Write::CheckNotExists(_) | Write::CheckStat(..) => {
+            false
+        }
+        Write::Standard(MultiOp::SetData(request)) => grows(request),
+        _ => true,
+    };
+    let r = &mut Reader::unbounded(body);
     match op {
-        Create | Create2 | CreateContainer | CreateTtl | SetData | SetAcl => true,
-        Multi => !Writes::of_multi(body).is_ok_and(|multi| multi.parts.iter().all(adds_nothing)),
+        Create | Create2 | CreateContainer | CreateTtl => true,
+        SetData => !SetDataRequest::read(r).is_ok_and(|request| !grows(&request)),
+        SetAcl => is_disk || !SetAclRequest::read(r).is_ok_and(|set| set.acl.is_some_and(|acl| tree.shares_acl(&acl))),
+        Multi => !Writes::of_multi(body).is_ok_and(|multi| !multi.parts.iter().any(part_grows)),
         _ => false,
     }
 }

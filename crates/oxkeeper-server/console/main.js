@@ -7,6 +7,7 @@ import { byId, field, h, patch, submitting } from "./dom.js";
 import { ensemblePage } from "./ensemble.js";
 import { eventsPage } from "./events.js";
 import { health, monitor, startMonitor } from "./health.js";
+import { limitsPage } from "./limits.js";
 import { account, loadAccount, logIn, logOut } from "./login.js";
 import { topPage } from "./rankings.js";
 import { currentRoute, followLink, navigate, nodeUrl } from "./router.js";
@@ -24,6 +25,7 @@ const PAGES = /** @type {const} */ ([
   { name: "top", title: "Activity", symbol: null, show: topPage },
   { name: "activity", title: "Activity", symbol: "pulse", show: activityPage },
   { name: "sessions", title: "Sessions", symbol: "plug", show: sessionsPage },
+  { name: "limits", title: "Limits", symbol: null, show: limitsPage },
   { name: "changes", title: "Changes", symbol: "history", show: changesPage },
   { name: "events", title: "Events", symbol: "clock", show: eventsPage },
   { name: "search", title: "Search", symbol: null, show: searchPage },
@@ -77,7 +79,7 @@ function toggleTheme() {
 }
 
 function drawFrame() {
-  const page = currentRoute().page.replace(/^top$/, "activity");
+  const page = currentRoute().page.replace(/^top$/, "activity").replace(/^limits$/, "sessions");
   const { tone, title } = health();
   const ensemble = monitor.samples.at(-1);
   const links = PAGES.map(

@@ -4,6 +4,7 @@ import { Failure, get, poll, send } from "./api.js";
 import { field, h } from "./dom.js";
 import { UNKNOWN, count, date, duration, plural, printable } from "./format.js";
 import { CLIENT_COLUMNS, codeOrUnknown, notesOf, serverName } from "./incident.js";
+import { limitClient } from "./limits.js";
 import { account } from "./login.js";
 import { navigate } from "./router.js";
 import {
@@ -89,7 +90,7 @@ function listPage({ params, render, signal }) {
       turn(offset + PAGE),
     );
     render(
-      heading("Sessions", plural(total, "session")),
+      heading("Sessions", plural(total, "session"), h("a", { href: "/ui/limits" }, "Limits")),
       notesOf(result),
       card("Clients", h("div.search", {}, icon("search"), filter), rows.length ? list : nothing, pages),
     );
@@ -172,7 +173,12 @@ function detailPage({ rest: id, render, signal }) {
       pathsCard("Watches", session.watches, session.watched_paths),
     ];
     render(
-      head(account.writable && button("End session", () => endSession(session), "danger")),
+      head(
+        account.writable && [
+          button("Limit", () => limitClient(id)),
+          button("End session", () => endSession(session), "danger"),
+        ],
+      ),
       notesOf(report),
       card("Connection", null, connection),
       h("div.columns", {}, lists),

@@ -228,6 +228,13 @@ interface Responses {
   };
   "incident/sessions": Findings<Session> & { total: number; offset: number };
   "incident/session": Findings<SessionDetail>;
+  "incident/limits": Findings<{
+    target: string;
+    rate: number | null;
+    remaining_ms: number;
+    connections: number;
+    by: string;
+  }>;
   "incident/owner": Findings<Owner>;
   "incident/events": Findings<ServerEvent>;
   "incident/changes": Findings<Change> & {

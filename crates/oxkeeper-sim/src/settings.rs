@@ -39,7 +39,8 @@ fn text(options: &RunOptions, host: &Host) -> String {
     let tick = options.tick_ms;
     let mut text = format!(
         "tickTime={tick}\ninitLimit={}\nsyncLimit={}\ndataDir=/data\nclientPort=2181\nsnapCount={}\ncommitLogCount={}\n\
-         minSessionTimeout={}\nmaxSessionTimeout={}\nextendedTypesEnabled=true\nmaxClientCnxns=0\nincidentCommands=false\n",
+         minSessionTimeout={}\nmaxSessionTimeout={}\nextendedTypesEnabled=true\nmaxClientCnxns=0\nincidentCommands=false\n\
+         memoryLimitInMb=0\n",
         options.init_limit,
         options.sync_limit,
         options.snap_count,

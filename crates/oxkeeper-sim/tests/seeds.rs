@@ -85,6 +85,7 @@ fn planted_bugs_are_found() {
     for (bug, rule) in [
         (Mutant::AckBeforeSync, "PersistBeforeSend"),
         (Mutant::FullDiskUnnoticed, "FullDisk"),
+        (Mutant::MemoryBudgetIgnored, "Memory"),
         (Mutant::EventLost, "Watch"),
         (Mutant::RecoveryForgets, "Integrity"),
         (Mutant::SyncAtApply, "LearnerOrder"),

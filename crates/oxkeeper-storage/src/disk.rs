@@ -55,6 +55,14 @@ pub trait Disk: Send + Sync {
     fn space(&self, _dir: &Path) -> Option<Space> {
         None
     }
+    /// The space that the files in `dir` take, if it is known. Logs are sparse, so their lengths do not tell.
+    fn used_bytes(&self, _dir: &Path) -> Option<u64> {
+        None
+    }
+    /// Only a hint: some file systems always report none.
+    fn reports_no_inodes(&self, _dir: &Path) -> bool {
+        false
+    }
 }
 
 /// An open file. All I/O is positional, so a reader and a writer can share it.

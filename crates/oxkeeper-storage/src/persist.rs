@@ -54,6 +54,10 @@ impl Persister {
     pub fn fit_to_volume(&mut self, disk: Arc<dyn Disk>, volume: Space) {
         self.log.fit_to_volume(disk, volume.margin());
     }
+    /// Rolls the log at this size at the latest, until the next call.
+    pub fn roll_at(&mut self, bytes: u64) {
+        self.log.roll_bytes = bytes;
+    }
     pub fn log(&self) -> &LogWriter {
         &self.log
     }

@@ -96,12 +96,19 @@ impl Disk for RealDisk {
         use std::os::unix::fs::MetadataExt;
         // File systems without a limit report a size of 0.
         let stat = rustix::fs::statvfs(dir).ok().filter(|stat| stat.f_blocks > 0)?;
-        let has_inodes = stat.f_files == 0 || stat.f_favail > 0;
         Some(crate::space::Space {
             volume: fs::metadata(dir).ok()?.dev(),
             total: stat.f_blocks.saturating_mul(stat.f_frsize),
-            free: if has_inodes { stat.f_bavail.saturating_mul(stat.f_frsize) } else { 0 },
+            free: stat.f_bavail.saturating_mul(stat.f_frsize),
         })
+    }
+    fn used_bytes(&self, dir: &Path) -> Option<u64> {
+        use std::os::unix::fs::MetadataExt;
+        Some(fs::read_dir(dir).ok()?.flatten().flat_map(|entry| entry.metadata()).map(|file| file.blocks() * 512).sum())
+    }
+    #[cfg(target_os = "linux")]
+    fn reports_no_inodes(&self, dir: &Path) -> bool {
+        rustix::fs::statvfs(dir).is_ok_and(|stat| stat.f_files > 0 && stat.f_favail == 0)
     }
 }
 

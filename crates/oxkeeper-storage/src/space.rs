@@ -3,7 +3,9 @@
 use crate::disk::{DirEntry, Disk};
 use crate::error::{StorageError, StorageResult};
 use crate::log::truncate::remove_durably;
-use crate::names::{Dirs, SnapshotFile, is_tmp_name, list_logs, list_snapshots, logs_from, looks_like_snapshot};
+use crate::names::{
+    Dirs, SnapshotFile, is_tmp_name, list_logs, list_snapshots, logs_from, looks_like_snapshot, tmp_name,
+};
 use crate::purge::{Surplus, surplus_beyond};
 use crate::recovery::degraded::is_degraded;
 use crate::snapshot::looks_valid;
@@ -13,11 +15,13 @@ use std::path::Path;
 
 const MARGIN_BYTES_MAX: u64 = 128 << 20;
 const RESERVE_BYTES_MAX: u64 = 16 << 20;
+/// The least data that margins are sized for.
+const DATA_BYTES_MIN: u64 = 256 << 20;
 
 /// A volume, in bytes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Space {
-    /// Equal for directories that share their free space.
+    /// Equal for directories on one file system. Project quotas may still give each its own free space.
     pub volume: u64,
     pub total: u64,
     /// Available to a process without privileges.
@@ -30,10 +34,63 @@ impl Space {
         (self.total / 16).min(MARGIN_BYTES_MAX)
     }
 
+    /// Sizes the thresholds for a server with this much data, which may share a large volume with other programs.
+    pub fn for_data(self, bytes: u64) -> Space {
+        Space { total: self.total.min(bytes.max(DATA_BYTES_MIN)), ..self }
+    }
+
     /// The space that a server holds for deletes and session changes.
     pub fn reserve(&self) -> u64 {
         (self.total / 16).min(RESERVE_BYTES_MAX)
     }
+}
+
+/// What a volume has run out of.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub enum Lack {
+    Blocks,
+    Quota,
+    Inodes,
+}
+
+impl Lack {
+    /// Why no file could be created in `dir`.
+    pub fn of_failed_create(disk: &dyn Disk, dir: &Path, error: &io::Error) -> Lack {
+        match error.kind() {
+            io::ErrorKind::QuotaExceeded => Lack::Quota,
+            _ if disk.reports_no_inodes(dir) => Lack::Inodes,
+            _ => Lack::Blocks,
+        }
+    }
+
+    /// What follows `the disk of DIR is full`.
+    pub fn suffix(self) -> &'static str {
+        match self {
+            Lack::Blocks => "",
+            Lack::Quota => " (its quota is used up)",
+            Lack::Inodes => " (it has no free inodes)",
+        }
+    }
+}
+
+/// Tries to create a file of `bytes` in `dir`, because the reported free space shows neither quotas nor inodes.
+pub fn probe(disk: &dyn Disk, dir: &Path, bytes: u64) -> Option<Lack> {
+    let path = dir.join(tmp_name(".probe"));
+    let file = match disk.create(&path) {
+        Ok(file) => file,
+        Err(error) => return is_out_of_space(&error).then(|| Lack::of_failed_create(disk, dir, &error)),
+    };
+    // If this fails, the next start removes it.
+    let _ = disk.remove(&path);
+    let error = file.reserve(0, bytes.clamp(1, file_size_limit().max(1))).err().filter(is_out_of_space);
+    let _ = file.set_length(0);
+    error.map(|error| if error.kind() == io::ErrorKind::QuotaExceeded { Lack::Quota } else { Lack::Blocks })
+}
+
+/// Exceeding it would raise SIGXFSZ.
+pub fn file_size_limit() -> u64 {
+    rustix::process::getrlimit(rustix::process::Resource::Fsize).current.unwrap_or(u64::MAX)
 }
 
 /// Whether an operation failed for lack of space or disk quota.
@@ -63,6 +120,14 @@ pub fn pinned_log_bytes(disk: &dyn Disk, dirs: &Dirs) -> StorageResult<u64> {
     let logs = list_logs(disk, &dirs.logs)?;
     let needed = newest_snapshot(disk, dirs).map_or(&logs[..], |newest| logs_from(&logs, newest.zxid));
     Ok(needed.iter().rev().skip(1).map(|log| log.length).sum())
+}
+
+/// The most bytes that [`purge_while`] can free.
+pub fn purgeable_bytes(disk: &dyn Disk, dirs: &Dirs) -> StorageResult<u64> {
+    let Some(newest) = newest_snapshot(disk, dirs) else { return Ok(0) };
+    let (snapshots, logs) = (list_snapshots(disk, &dirs.snapshots)?, list_logs(disk, &dirs.logs)?);
+    let old_logs = logs[..logs.len() - logs_from(&logs, newest.zxid).len()].iter().map(|log| log.length);
+    Ok(old_logs.chain(snapshots.iter().filter(|file| file.zxid < newest.zxid).map(|file| file.length)).sum())
 }
 
 /// Repeatedly removes the oldest snapshot and the logs that only it needs, while `is_short`. It needs no free space,

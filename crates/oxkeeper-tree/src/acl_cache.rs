@@ -3,6 +3,7 @@
 //!
 //! This module does not check permissions.
 
+use crate::memory::acl_bytes;
 use crate::node::AclIndex;
 use foldhash::fast::FixedState;
 use hashbrown::HashTable;
@@ -26,6 +27,7 @@ pub(crate) struct AclCache {
     state: FixedState,
     /// The most recent list, tried before the table because writers tend to reuse one.
     last: AclIndex,
+    bytes: usize,
 }
 
 impl AclCache {
@@ -36,6 +38,7 @@ impl AclCache {
             by_list: HashTable::new(),
             state: FixedState::with_seed(seed),
             last: OPEN,
+            bytes: 0,
         }
     }
 
@@ -62,6 +65,7 @@ impl AclCache {
         let index = match found {
             Some(index) => index,
             None => {
+                self.bytes += acl_bytes(acl);
                 let entry = Entry { list: Some(acl.into()), users: 0 };
                 let index = match self.free.pop() {
                     Some(index) => {
@@ -104,6 +108,7 @@ impl AclCache {
             return;
         }
         let list = entry.list.take().expect("an ACL with users has a list");
+        self.bytes -= acl_bytes(&list);
         let hash = self.state.hash_one(&*list);
         match self.by_list.find_entry(hash, |i| *i == index.0) {
             Ok(entry) => drop(entry.remove()),
@@ -117,6 +122,16 @@ impl AclCache {
     pub(crate) fn iter(&self) -> impl Iterator<Item = (AclIndex, &AclList)> {
         let listed = self.entries.iter().enumerate().skip(1);
         listed.filter_map(|(i, e)| e.list.as_ref().map(|list| (AclIndex(i as u32), list)))
+    }
+
+    pub(crate) fn contains(&self, acl: &[Acl]) -> bool {
+        let is_it = |index: &u32| self.entries[*index as usize].list.as_deref() == Some(acl);
+        is_open_acl(acl) || self.by_list.find(self.state.hash_one(acl), is_it).is_some()
+    }
+
+    /// The memory of all lists.
+    pub(crate) fn bytes(&self) -> usize {
+        self.bytes
     }
 
     /// The number of distinct lists, excluding the open one.

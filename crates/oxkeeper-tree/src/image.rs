@@ -7,6 +7,7 @@
 
 use crate::acl_cache::OPEN;
 use crate::content::Content;
+use crate::memory::{PRE_IMAGE_BYTES, content_bytes};
 use crate::node::{AclIndex, NodeId};
 use crate::tree::Tree;
 use oxkeeper_proto::jute::Writer;
@@ -53,6 +54,7 @@ pub(crate) struct Image {
     nodes: usize,
     saved: Vec<Option<SavedTable>>,
     saved_nodes: usize,
+    pub(crate) saved_bytes: usize,
 }
 
 impl Image {
@@ -68,7 +70,9 @@ impl Image {
         let table = self.saved[slot as usize / TABLE].get_or_insert_with(|| (0..TABLE).map(|_| None).collect());
         let entry = &mut table[slot as usize % TABLE];
         if entry.is_none() {
-            *entry = Some(state());
+            if let Saved::Node(node) = entry.insert(state()) {
+                self.saved_bytes += PRE_IMAGE_BYTES + content_bytes(&node.content);
+            }
             self.saved_nodes += 1;
         }
     }
@@ -119,14 +123,22 @@ impl Tree {
             nodes: self.nodes.len(),
             saved: (0..(slots as usize).div_ceil(TABLE)).map(|_| None).collect(),
             saved_nodes: 0,
+            saved_bytes: 0,
         });
         id
     }
 
-    /// Drops an image. Later transactions free its pre-images.
+    /// Drops an image. Later transactions and [`Tree::free_thawed`] free its pre-images.
     pub fn thaw(&mut self, id: ImageId) {
         let at = self.images.iter().position(|image| image.id == id).unwrap_or_else(|| panic!("{id:?} is not frozen"));
         self.garbage.extend(self.images.remove(at).saved.into_iter().flatten());
+    }
+
+    /// Frees a few thousand pre-images of thawed images. Returns whether more are left.
+    pub fn free_thawed(&mut self) -> bool {
+        const TABLES: usize = 16;
+        self.garbage.truncate(self.garbage.len().saturating_sub(TABLES));
+        !self.garbage.is_empty()
     }
 
     /// Whether the image belongs to this tree. It does not after the tree was replaced.

@@ -9,6 +9,7 @@ use crate::digest::{self, ContentCrc, DigestState};
 use crate::ephemeral::Owned;
 use crate::image::{Image, SavedTable};
 use crate::index::Index;
+use crate::memory::content_bytes;
 use crate::node::{AclIndex, Extension, NO_EXTENSION, NodeId, Record};
 use crate::quota::Quotas;
 use crate::sessions::Sessions;
@@ -47,7 +48,7 @@ pub struct Tree {
     pub(crate) digest: DigestState,
     pub(crate) images: Vec<Image>,
     pub(crate) images_made: u64,
-    /// The pre-images of thawed images. Each transaction frees one table, because freeing millions at once would stall clients.
+    /// The pre-images of thawed images. They are freed in parts, because freeing millions at once would stall clients.
     pub(crate) garbage: Vec<SavedTable>,
     pub(crate) views: Vec<(ViewId, Undo)>,
     /// The number of the current [`ViewId`].
@@ -55,6 +56,8 @@ pub struct Tree {
     pub(crate) last_processed: Zxid,
     /// Sum of path lengths, in UTF-16 units as Java counts, and data lengths.
     pub(crate) data_size: i64,
+    /// The allocations of all names and data.
+    pub(crate) content_bytes: usize,
 }
 
 impl std::fmt::Debug for Tree {
@@ -118,6 +121,7 @@ impl Tree {
             generation: 0,
             last_processed: Zxid::ZERO,
             data_size: 0,
+            content_bytes: 0,
             options,
         }
     }
@@ -264,7 +268,10 @@ impl Tree {
         let covered = self.covers(path);
         let node = self.nodes.get_mut(id.0);
         let before = node.content.data_len();
+        let is_resized = data.map_or(0, <[u8]>::len) != before;
+        self.content_bytes -= if is_resized { content_bytes(&node.content) } else { 0 };
         node.content.set(modified.or(node.content.modified()), data);
+        self.content_bytes += if is_resized { content_bytes(&node.content) } else { 0 };
         if covered {
             node.content_crc = known_or_computed(crc, path, data).0;
         }
@@ -306,6 +313,7 @@ impl Tree {
             version: stat.version,
             content_crc: content_crc.0,
         }));
+        self.content_bytes += content_bytes(&self.record(id).content);
         self.note_born_for_images(id);
         self.note_created_for_views(id);
         if Extension::is_needed(stat) {
@@ -340,6 +348,7 @@ impl Tree {
         self.unlink_owner(id);
         self.unlink_child(id);
         let record = self.nodes.remove(id.0);
+        self.content_bytes -= content_bytes(&record.content);
         self.index.remove(self.index.hash(record.parent, record.content.name()), id);
         if record.extension != NO_EXTENSION {
             self.extensions.remove(record.extension);

@@ -24,6 +24,7 @@ pub(crate) struct History {
     /// `offered` at the end of the previous step. Later entries are kept, because the replica may not have applied them.
     settled: Zxid,
     offered_max: usize,
+    bytes_max: usize,
     /// An observer master keeps this much regardless of the other limits.
     retained_bytes: usize,
 }
@@ -38,7 +39,20 @@ impl History {
         assert_eq!(last, last_logged, "the end of the log in memory and the last zxid logged");
         let bytes = recent.iter().map(|(_, txn)| txn.len()).sum();
         let entries = recent.into();
-        History { after, entries, bytes, offered: after, settled: after, offered_max, retained_bytes: 0 }
+        History {
+            after,
+            entries,
+            bytes,
+            offered: after,
+            settled: after,
+            offered_max,
+            bytes_max: BYTES_MAX,
+            retained_bytes: 0,
+        }
+    }
+
+    pub fn limit(&mut self, bytes: usize) {
+        self.bytes_max = bytes.min(BYTES_MAX);
     }
 
     pub fn retain(&mut self, bytes: usize) {
@@ -77,7 +91,7 @@ impl History {
     pub fn trim(&mut self, limits_count: bool) {
         let count_max = if limits_count { self.offered_max } else { usize::MAX };
         let settled = std::mem::replace(&mut self.settled, self.offered);
-        while (self.entries.len() > count_max || self.bytes > BYTES_MAX) && self.entries[0].0 <= settled {
+        while (self.entries.len() > count_max || self.bytes > self.bytes_max) && self.entries[0].0 <= settled {
             if self.bytes < self.retained_bytes {
                 break;
             }

@@ -94,6 +94,8 @@ pub struct Features {
     /// `observerMasterPort`. As a follower, this server accepts observers and keeps this many bytes of commits in memory for them.
     /// As an observer, it may name a follower in [`crate::Output::DialLeader`], which is to be dialled on that port.
     pub observer_master_bytes: Option<usize>,
+    /// Lowers the limit on the committed transactions that are kept in memory.
+    pub history_bytes_max: Option<usize>,
 }
 
 /// What recovery found on disk.

@@ -83,6 +83,7 @@ impl Zab {
         if features.oracle {
             core.election.quorums_mut().enable_oracle();
         }
+        features.history_bytes_max.into_iter().for_each(|bytes| core.history.limit(bytes));
         let members_reported = core.member_versions();
         let failed_leaders = FailedLeaders::default();
         Zab {

@@ -1,6 +1,7 @@
 //! A start on a disk without free space waits, so that a supervisor does not restart the server in a loop.
 
 use oxkeeper_server::shared::options::FileOptions;
+use oxkeeper_server::storage::space::{Lack, probe};
 use oxkeeper_server::storage::{DirLock, Disk, RealDisk};
 use std::path::Path;
 use std::time::Duration;
@@ -11,13 +12,15 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 pub fn wait_for_space(files: &FileOptions, is_interrupted: &dyn Fn() -> bool) -> bool {
     let dirs = [&files.dirs.logs, &files.dirs.snapshots];
     // Enough for the epoch files and the first block of a log. On a first start, `dir` does not exist yet.
-    let is_exhausted = |dir: &Path| {
-        dir.ancestors().find_map(|dir| RealDisk.space(dir)).is_some_and(|space| space.free < space.reserve() / 16)
+    let lack = |dir: &Path| {
+        let (dir, space) = dir.ancestors().find_map(|dir| Some((dir, RealDisk.space(dir)?)))?;
+        let bytes = space.reserve() / 16;
+        if space.free < bytes { Some(Lack::Blocks) } else { probe(&RealDisk, dir, bytes) }
     };
-    let exhausted = || dirs.into_iter().find(|dir| is_exhausted(dir));
+    let exhausted = || dirs.into_iter().find_map(|dir| Some((dir, lack(dir)?)));
     let is_locked = || dirs.into_iter().filter_map(|dir| dir.parent()).any(DirLock::is_taken);
     // A second server on these directories fails as usual.
-    if exhausted().is_none() || is_locked() {
+    if is_locked() || exhausted().is_none() {
         return true;
     }
     if files.purge_interval.is_some()
@@ -26,14 +29,15 @@ pub fn wait_for_space(files: &FileOptions, is_interrupted: &dyn Fn() -> bool) ->
     {
         error.to_string().lines().for_each(|line| tracing::warn!("{line}"));
     }
-    if let Some(dir) = exhausted() {
+    if let Some((dir, lack)) = exhausted() {
         tracing::error!(
-            "the disk of {} is full, so the server waits before it starts. Run `oxkeeper cleanup`, remove other files \
+            "the disk of {} is full{}, so the server waits before it starts. Run `oxkeeper cleanup`, remove other files \
              or grow the volume",
-            dir.display()
+            dir.display(),
+            lack.suffix()
         );
     }
-    while exhausted().is_some() || is_locked() {
+    while is_locked() || exhausted().is_some() {
         if is_interrupted() {
             return false;
         }

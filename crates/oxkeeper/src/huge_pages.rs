@@ -32,8 +32,10 @@ const ENTRY: usize = 8;
 const MADV_COLLAPSE: libc::c_int = 25;
 
 /// Starts the monitoring thread, unless huge pages are unsupported or disabled. It runs until the process exits.
-pub fn start() {
+pub fn start(memory_limit: u64) {
     let Some(mut heap) = Heap::open() else { return };
+    // Collapsing adds up to a third, which no budget counts.
+    heap.resident_max = memory_limit / 4;
     let spawned = std::thread::Builder::new().name("huge-pages".into()).spawn(move || {
         loop {
             std::thread::sleep(INTERVAL);
@@ -58,6 +60,7 @@ struct Heap {
     entries: Vec<u8>,
     /// Resident bytes at the last pass, or the minimum since then.
     resident: u64,
+    resident_max: u64,
     /// The addresses of collapsed ranges.
     done: BTreeSet<usize>,
 }
@@ -73,7 +76,8 @@ impl Heap {
         let page = rustix::param::page_size();
         let (statm, pagemap) = (File::open("/proc/self/statm").ok()?, File::open("/proc/self/pagemap").ok()?);
         let entries = vec![0; huge / page * ENTRY];
-        (huge > page).then_some(Heap { statm, pagemap, page, huge, entries, resident: 0, done: BTreeSet::new() })
+        let (resident, resident_max, done) = (0, u64::MAX, BTreeSet::new());
+        (huge > page).then_some(Heap { statm, pagemap, page, huge, entries, resident, resident_max, done })
     }
 
     fn look(&mut self) -> io::Result<()> {
@@ -93,10 +97,10 @@ impl Heap {
         Ok(pages * self.page as u64)
     }
 
-    /// Whether a process of this many bytes is large enough, and has grown by enough.
+    /// Whether a process of this many bytes is large enough, far from its limit, and has grown by enough.
     fn is_due(&mut self, resident: u64) -> bool {
         self.resident = self.resident.min(resident);
-        let due = resident >= SMALL && resident - self.resident >= GROWTH;
+        let due = (SMALL..self.resident_max).contains(&resident) && resident - self.resident >= GROWTH;
         if due {
             self.resident = resident;
         }
@@ -221,5 +225,7 @@ mod tests {
         assert!(heap.is_due(SMALL + 2 * GROWTH));
         assert!(!heap.is_due(SMALL), "shrunk");
         assert!(heap.is_due(SMALL + GROWTH), "grown from there");
+        heap.resident_max = 2 * SMALL;
+        assert!(!heap.is_due(3 * SMALL), "near the memory limit");
     }
 }

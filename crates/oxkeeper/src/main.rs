@@ -1,5 +1,6 @@
 //! The `oxkeeper` binary: arguments, signals, exit codes. Each sub-command is a module.
 
+mod allocator;
 mod changes;
 mod check;
 mod cleanup;
@@ -23,10 +24,6 @@ use clap::error::{ContextKind, ContextValue};
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 use std::path::PathBuf;
 use std::process::ExitCode;
-
-/// Requests are allocated by one thread and freed by another, which the C library's allocator does slowly.
-#[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 #[derive(Parser)]
 #[command(name = "oxkeeper", version, about = "A drop-in replacement for Apache ZooKeeper")]

@@ -7,7 +7,7 @@ use oxkeeper_config::{Config, Inputs, MainSource, ServerConfig, ServerLog, read_
 use oxkeeper_machine::{descriptors, process};
 use oxkeeper_server::http::HttpOptions;
 use oxkeeper_server::observability::audit_log::AuditLog;
-use oxkeeper_server::settings::{self, ServerSettings};
+use oxkeeper_server::settings::{self, MemoryLimit, ServerSettings};
 use oxkeeper_server::shared::options::FileOptions;
 use oxkeeper_server::startup::{StartError, lock_resources};
 use oxkeeper_server::storage::RealDisk;
@@ -95,6 +95,8 @@ fn http_options(config: &ServerConfig, arguments: &ServerArguments) -> Result<Ht
 }
 
 fn serve(config: &ServerConfig, http: HttpOptions, accepted: Option<Zxid>) -> ExitCode {
+    let memory_limit = MemoryLimit::of(config).map_or(u64::MAX, |limit| limit.bytes);
+    crate::allocator::stay_within(memory_limit);
     // The first signal sets the flag; once it is set, a second one exits immediately.
     let stopping = Arc::new(AtomicBool::new(false));
     let armed = [SIGTERM, SIGINT].iter().try_for_each(|signal| {
@@ -148,7 +150,7 @@ fn serve(config: &ServerConfig, http: HttpOptions, accepted: Option<Zxid>) -> Ex
     log_started(config);
     server.log_slow_requests(config.slow_request_threshold);
     #[cfg(target_os = "linux")]
-    crate::huge_pages::start();
+    crate::huge_pages::start(memory_limit);
     // Even without a quorum: an operator who starts the members one by one must not be blocked.
     notify_systemd(NotifyState::Ready);
     match signals.forever().next() {

@@ -39,9 +39,12 @@ fn with_own_mounts(test: fn()) {
 }
 
 fn mount(dir: PathBuf) -> PathBuf {
+    mount_with(dir, &format!("size={VOLUME_MIB}m"))
+}
+
+fn mount_with(dir: PathBuf, options: &str) -> PathBuf {
     fs::create_dir_all(&dir).unwrap();
-    let size = format!("size={VOLUME_MIB}m");
-    assert!(Command::new("mount").args(["-t", "tmpfs", "-o", &size, "tmpfs"]).arg(&dir).status().unwrap().success());
+    assert!(Command::new("mount").args(["-t", "tmpfs", "-o", options, "tmpfs"]).arg(&dir).status().unwrap().success());
     dir
 }
 
@@ -311,8 +314,11 @@ fn one_full_member_stops_no_writes() {
         let (trio, [full, ..]) = trio("autopurge.purgeInterval=24\n");
         let pinned = trio.client(full);
         fill(&trio.data(full));
-        eventually("the full leader hands over", || trio.mode(full).as_deref() == Some("follower"));
-        eventually("its clients can write", || pinned.set("/node", "", -1).is_ok());
+        eventually("the full leader hands over", || {
+            pinned.set("/node", "", -1).unwrap();
+            trio.mode(full).as_deref() == Some("follower")
+        });
+        pinned.set("/node", "", -1).unwrap();
         drop(pinned);
 
         let client = trio.client(trio.wait_for_leader(3).0);
@@ -347,5 +353,46 @@ fn a_full_majority_makes_every_member_refuse_growth() {
 
         unfill(&trio.data(ids[1]));
         clients.iter().for_each(|client| eventually("writes resume", || is_accepted(client.set("/node", "", -1))));
+    });
+}
+
+#[test]
+fn a_volume_without_inodes_is_full_and_its_log_still_rolls() {
+    with_own_mounts(|| {
+        let scratch = Scratch::new("inodes");
+        let data = mount_with(scratch.0.join("data"), "size=16m,nr_inodes=100");
+        let server = Single::start(&scratch.config("txnLogSizeLimitInKb=1"));
+        let client = server.client();
+        create(&client, &["/node"]);
+        assert!(rewrite(&client));
+        let fillers = Vec::from_iter((0..).map(|n| data.join(format!("f{n}"))).take_while(|f| File::create(f).is_ok()));
+        eventually("it names the cause", || server.said().iter().any(|line| line.contains("it has no free inodes")));
+        assert!(!rewrite(&client));
+        client.delete("/node", -1).unwrap();
+        fillers.iter().for_each(|file| fs::remove_file(file).unwrap());
+        eventually("writes resume", || is_accepted(client.create("/again", "", CreateMode::Persistent)));
+    });
+}
+
+#[test]
+fn little_data_needs_little_of_a_large_shared_volume() {
+    with_own_mounts(|| {
+        let scratch = Scratch::new("shared");
+        let data = mount_with(scratch.0.join("data"), "size=512m");
+        let (filler, config) = (File::create(data.join("filler")).unwrap(), scratch.config("snapCount=2"));
+        let server = Single::start(&config);
+        let client = server.client();
+        create(&client, &["/node"]);
+        eventually("it has snapshots", || client.set("/node", "", -1).is_ok() && files(&data, "snapshot.").len() > 5);
+        drop(client);
+        server.stop();
+        rustix::fs::fallocate(&filler, rustix::fs::FallocateFlags::empty(), 0, 470 << 20).unwrap();
+        let kept = files(&data, "snapshot.");
+        let server = Single::start(&scratch.config("autopurge.purgeInterval=24\nautopurge.snapRetainCount=100"));
+        assert!(rewrite(&server.client()));
+        server.stop();
+        assert!(kept.iter().all(|file| file.exists()));
+        let server = Single::start(&scratch.config("diskMarginInMb=64"));
+        assert!(!rewrite(&server.client()));
     });
 }

@@ -59,6 +59,7 @@ fn the_commands_of_the_manual_answer_the_five_questions() {
     let (mut page, ann) = (Page::new(), trio.client(1));
     ann.auth("digest", b"ann:secret").unwrap();
     find_the_load(&trio, &mut page, &ann);
+    stop_a_client(&trio, &mut page);
     end_the_lock(&trio, &mut page);
     undo_the_delete(&trio, &mut page, &ann);
     drop(ann);
@@ -157,6 +158,14 @@ fn explain_the_election(trio: &mut Trio, page: &mut Page) {
     let events = shell(trio, leader, line).ok();
     assert_line(&events, &["election", &format!("Cause: leader {leader} crashed")]);
     assert_line(&events, &["kill_session"]);
+}
+
+fn stop_a_client(trio: &Trio, page: &mut Page) {
+    assert_line(&shell(trio, 1, page.next("limit --rate")).ok(), &["10.0.3.7", "address", "100"]);
+    shell(trio, 2, page.next("limit --block")).ok();
+    assert_line(&shell(trio, 3, page.next("limit")).ok(), &["digest:bob", "identity", "true"]);
+    shell(trio, 3, page.next("limit --remove")).ok();
+    assert_eq!(json(trio, 1, "limit").len(), 1);
 }
 
 fn limit_the_growth(trio: &Trio, page: &mut Page) {

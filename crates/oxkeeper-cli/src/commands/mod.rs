@@ -28,6 +28,7 @@ pub mod grep;
 pub mod help;
 pub mod history;
 pub mod hold;
+pub(crate) mod limit;
 pub mod list_quota;
 pub mod ls;
 pub(crate) mod move_leader;

@@ -83,7 +83,8 @@ impl Query {
         let body = [&(request.len() as u32).to_be_bytes(), request.as_bytes()].concat();
         let send = || client.call(call::raw(OpCode::Sync, "", body.clone()));
         let mut response = send().await;
-        if matches!(response, Err(ClientError::ConnectionLost { .. })) && self.name != "kill_session" {
+        if matches!(response, Err(ClientError::ConnectionLost { .. })) && !matches!(self.name, "kill_session" | "limit")
+        {
             response = send().await;
         }
         let response = response.map_err(|error| Failure::of(error, "/"))?;

@@ -75,6 +75,27 @@ pub(super) const ROWS: &[OptionDef] = &[
         "Hours between purges of old files; 0 disables them. Difference: Also accepts a unit: ms, s, m, h or d.",
     ),
     g(
+        "memoryLimitInMb",
+        int_unset(Unit::Count, 0, "the cgroup's limit, else the host's memory"),
+        "Memory that the server stays within, in MiB: at least 32, or 0 for no limit. Near it, writes that grow the tree are \
+         refused. Difference: Oxkeeper only.",
+    ),
+    g(
+        "diskMarginInMb",
+        int_unset(Unit::Count, 1, "by the size of the data"),
+        "Free disk space, in MiB, below which creates and updates are refused. Difference: Oxkeeper only.",
+    ),
+    g(
+        "maxSessionWatches",
+        int(Unit::Count, 0, 0),
+        "Paths that one session may watch; 0 is unlimited. Difference: Oxkeeper only.",
+    ),
+    g(
+        "maxSessionEphemerals",
+        int(Unit::Count, 0, 0),
+        "Ephemeral nodes that one session may own; 0 is unlimited. The leader's value applies. Difference: Oxkeeper only.",
+    ),
+    g(
         "scrubRateInKb",
         long(Unit::Kib, 0, 1024),
         "Data read per second by the background corruption scan; 0 disables it. Difference: Oxkeeper only.",

@@ -167,6 +167,37 @@ impl SpaceReport {
     }
 }
 
+/// A [`SpaceReport`] with its cause, in order of severity. Older peers ignore the cause, and take both for a full disk.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
+#[non_exhaustive]
+pub enum Shortage {
+    #[default]
+    None,
+    /// The tree must not grow.
+    Memory,
+    /// The log must not grow either.
+    Disk,
+}
+
+const MEMORY_BODY: Bytes = Bytes::from_static(&[1]);
+
+impl Shortage {
+    pub fn encode(self) -> Packet {
+        match self {
+            Shortage::Memory => packet(SPACE_OP, Xid(1), MEMORY_BODY),
+            _ => SpaceReport { is_full: self == Shortage::Disk }.encode(),
+        }
+    }
+
+    pub fn decode(request: &Forwarded) -> Option<Shortage> {
+        Some(match SpaceReport::decode(request)?.is_full {
+            false => Shortage::None,
+            true if request.body == MEMORY_BODY => Shortage::Memory,
+            true => Shortage::Disk,
+        })
+    }
+}
+
 fn packet(op: i32, xid: Xid, body: Bytes) -> Packet {
     Packet::Request { request: Forwarded { session: SessionId::NONE, xid, op, body }, auth: Arc::new([]) }
 }

@@ -7,7 +7,7 @@ use super::{Accepted, Clients, OwnWrite, Role, SYNC_BODY, Upstream, is_replicate
 use crate::audit::Asked;
 use crate::input::{Now, Submitted};
 use crate::output::{CloseReason, Mode, Outputs};
-use crate::pipeline::flight::{ClientSync, DISK_FULL, Origin, Proposed, is_move_record};
+use crate::pipeline::flight::{ClientSync, NO_SPACE, Origin, Proposed, is_move_record};
 use crate::pipeline::reply::{send_reply, send_status, send_sync_reply};
 use crate::session::Speaker;
 use crate::step::Step;
@@ -123,7 +123,7 @@ impl Clients {
             }
             (OpCode::Sync, _) => session_check.err(),
             // Like a sync, the refusal keeps its place among the responses and takes no space in the log.
-            (_, Ok(())) if lacks_space => Some(DISK_FULL),
+            (_, Ok(())) if lacks_space => Some(NO_SPACE),
             _ => {
                 self.retain(&request, false);
                 return Some(Accepted::Write { origin: self.origin_of(&request), request, session_check });

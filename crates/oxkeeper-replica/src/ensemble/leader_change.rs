@@ -112,8 +112,7 @@ impl Ensemble {
         }
     }
 
-    /// Exchanges disk space reports, and moves the leadership away from a full disk. If no follower can take over, this
-    /// server keeps leading and refusing.
+    /// Exchanges space reports, and moves the leadership away from a full disk or full memory.
     pub fn review_space(&mut self, cx: &mut Step, service: &mut Service) {
         let Some(candidates) = service.space.review(cx, &self.consensus) else { return };
         let consensus = &self.consensus;

@@ -97,7 +97,7 @@ impl Job {
         let read = Read::read(op.number(), &mut Reader::unbounded(body))?;
         if read.watch {
             reading.readable(&read.path)?;
-            reading.register(&read.path, WatchKind::Child);
+            reading.register(&read.path, WatchKind::Child)?;
         }
         Ok(())
     }

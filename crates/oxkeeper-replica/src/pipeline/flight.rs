@@ -11,7 +11,7 @@ use oxkeeper_zab::LinkId;
 use std::collections::VecDeque;
 
 /// Every client since ZooKeeper 3.4 knows this code. `QuotaExceeded` would end the connection thread of kazoo before 2.10.
-pub(crate) const DISK_FULL: ErrorCode = ErrorCode::NotReadOnly;
+pub(crate) const NO_SPACE: ErrorCode = ErrorCode::NotReadOnly;
 
 /// The xid of a move record. The protocol reserves it for watch events, so it matches no request.
 pub(crate) const MOVE_XID: Xid = Xid(-1);
@@ -51,9 +51,9 @@ pub struct ClientSync {
 }
 
 impl ClientSync {
-    /// A sync that the leader has confirmed. Any other request was forwarded as a sync because the disks are full.
+    /// A sync that the leader has confirmed. Any other request was forwarded as a sync for lack of space.
     pub(crate) fn answered(request: Submitted) -> ClientSync {
-        let refused = (request.op != oxkeeper_types::OpCode::Sync).then_some(DISK_FULL);
+        let refused = (request.op != oxkeeper_types::OpCode::Sync).then_some(NO_SPACE);
         ClientSync { request, refused }
     }
 }

@@ -27,9 +27,11 @@ pub(crate) struct Writes {
 }
 
 impl Writes {
-    pub fn new(seed: u64) -> Writes {
+    pub fn new(seed: u64, session_ephemerals_max: Option<usize>) -> Writes {
         let (encoded, transactions, changes, counters, stats) = Default::default();
-        Writes { prep: Prep::new(seed), encoded, transactions, changes, counters, stats }
+        let mut prep = Prep::new(seed);
+        prep.session_ephemerals_max = session_ephemerals_max;
+        Writes { prep, encoded, transactions, changes, counters, stats }
     }
 
     pub fn prep(&self) -> &Prep {

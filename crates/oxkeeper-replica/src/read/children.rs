@@ -7,7 +7,7 @@ use oxkeeper_proto::client::{PathRequest, PathWatchRequest};
 use oxkeeper_proto::jute::{Reader, Writer};
 use oxkeeper_tree::{ListCursor, ViewNode};
 use oxkeeper_types::path::utf16_length;
-use oxkeeper_types::{Perms, Stat};
+use oxkeeper_types::{ErrorCode, Perms, Stat};
 
 /// A list of children that is being encoded.
 #[derive(Debug)]
@@ -49,15 +49,13 @@ impl<W: WatchAccess> Reading<'_, W> {
         if !listing.advance(self, w) {
             return Err(Refusal::TooLarge);
         }
-        self.watch_children(&request);
+        self.watch_children(&request)?;
         self.count(&request.path, listing.length);
         Ok(())
     }
 
-    pub(super) fn watch_children(&self, request: &PathWatchRequest) {
-        if request.watch {
-            self.register(&request.path, WatchKind::Child);
-        }
+    pub(super) fn watch_children(&self, request: &PathWatchRequest) -> Result<(), ErrorCode> {
+        if request.watch { self.register(&request.path, WatchKind::Child) } else { Ok(()) }
     }
 
     /// All descendants, not only children.

@@ -19,7 +19,7 @@ impl<W: WatchAccess> Reading<'_, W> {
             self.check(node, Perms::READ)?;
         }
         if request.watch {
-            self.register(&request.path, WatchKind::Data);
+            self.register(&request.path, WatchKind::Data)?;
         }
         w.stat(&node.ok_or(ErrorCode::NoNode)?.stat());
         self.count(&request.path, 0);
@@ -30,7 +30,7 @@ impl<W: WatchAccess> Reading<'_, W> {
         let request = PathWatchRequest::read(r)?;
         let node = self.node_with(&request.path, Perms::READ)?;
         if request.watch {
-            self.register(&request.path, WatchKind::Data);
+            self.register(&request.path, WatchKind::Data)?;
         }
         w.buffer(node.data());
         w.stat(&node.stat());
@@ -38,7 +38,8 @@ impl<W: WatchAccess> Reading<'_, W> {
         Ok(())
     }
 
-    pub(crate) fn register(&self, path: &str, kind: WatchKind) {
-        self.watches.with(|table| table.add(self.caller.conn, path, kind));
+    pub(crate) fn register(&self, path: &str, kind: WatchKind) -> Result<(), ErrorCode> {
+        let conn = self.caller.conn;
+        self.watches.with(|table| table.admit(conn, path).map(|()| _ = table.add(conn, path, kind)))
     }
 }

@@ -86,6 +86,11 @@ impl SlicedRead {
         self.zxid
     }
 
+    /// The memory of the request, and of the output so far.
+    pub fn bytes(&self) -> usize {
+        self.body.len() + self.bytes
+    }
+
     pub fn request(&self) -> ReadRequest<'_> {
         ReadRequest { xid: self.xid, op: self.op, body: &self.body }
     }
@@ -134,12 +139,12 @@ impl Job {
             OpCode::GetChildren | OpCode::GetChildren2 => {
                 let request = PathWatchRequest::read(&mut Reader::unbounded(body))?;
                 let node = reading.readable(&request.path)?;
-                reading.watch_children(&request);
+                reading.watch_children(&request)?;
                 Job::Children(Listing::begin(node, op == OpCode::GetChildren2, w))
             }
             OpCode::GetEphemerals => Job::Ephemerals(Ephemerals::begin(reading, body, w)?),
             OpCode::MultiRead => Job::Multi(MultiRead::default()),
-            OpCode::SetWatches | OpCode::SetWatches2 => Job::Watches(Restore::begin(op, body)?),
+            OpCode::SetWatches | OpCode::SetWatches2 => Job::Watches(Restore::begin(reading, op, body)?),
             op => unreachable!("{op:?} always fits in one slice"),
         })
     }

@@ -23,8 +23,8 @@ pub(super) struct Restore {
 }
 
 impl Restore {
-    pub fn begin(op: OpCode, body: &[u8]) -> Result<Restore, DecodeError> {
-        let mut request = read_set_watches(op, body)?;
+    pub fn begin(reading: &Reading<impl WatchAccess>, op: OpCode, body: &[u8]) -> Result<Restore, Refusal> {
+        let mut request = reading.admit_restore(op, body)?;
         let left = lists(&mut request).map(|list| list.len()).into();
         // The first path follows the zxid and a count.
         Ok(Restore { relative_zxid: request.relative_zxid, left, list: 0, offset: 12 })
@@ -85,7 +85,7 @@ impl<W: WatchAccess> Reading<'_, W> {
         };
         // ZooKeeper accepts a null path. No event can match it, so nothing is stored.
         if let Some(path) = request.path {
-            self.register(&path, kind);
+            self.register(&path, kind)?;
         }
         w.int(0);
         Ok(())
@@ -109,8 +109,16 @@ impl<W: WatchAccess> Reading<'_, W> {
     pub(super) fn restore_watches(&self, op: OpCode, body: &[u8], out: &mut Vec<u8>) -> Result<(), Refusal> {
         self.require_room(RESTORE_WORK * body.len())?;
         self.spend(RESTORE_WORK * body.len());
-        self.restore(&read_set_watches(op, body)?, out);
+        self.restore(&self.admit_restore(op, body)?, out);
         Ok(())
+    }
+
+    /// A client ignores the error of a setWatches, so the I/O layer must close its connection instead of responding.
+    fn admit_restore<'b>(&self, op: OpCode, body: &'b [u8]) -> Result<SetWatches2Request<'b>, Refusal> {
+        let mut request = read_set_watches(op, body)?;
+        let paths = lists(&mut request).iter().map(|list| list.len()).sum();
+        self.watches.with(|table| table.admit_restored(paths, body.len()))?;
+        Ok(request)
     }
 
     fn restore(&self, request: &SetWatches2Request, out: &mut Vec<u8>) {

@@ -10,6 +10,7 @@
 //! - [`summary`], `cursor`: views for operators;
 //! - `paths`, `path_set`, `watchers`, `recursive`: compact data structures for the table.
 
+mod budget;
 mod cursor;
 mod kinds;
 mod path_set;
@@ -21,6 +22,7 @@ mod table;
 mod trigger;
 mod watchers;
 
+pub use budget::WatchLimits;
 pub use kinds::{WatchKind, WatcherType};
 pub use restore::restore;
 pub use summary::Summary;

@@ -73,6 +73,10 @@ impl Paths {
     pub fn len(&self) -> usize {
         self.table.len()
     }
+    /// The length of all paths.
+    pub fn text_bytes(&self) -> usize {
+        self.bytes.len() - self.hole_bytes
+    }
     pub fn hash(&self, path: &str) -> PathHash {
         let hash = self.hasher.hash_one(path.as_bytes());
         PathHash((hash ^ (hash >> 32)) as u32)

@@ -3,6 +3,7 @@
 //! Each watch is stored twice: with its path as a [`Word`], for firing, and in its connection's set of paths, for
 //! closing. Either entry leads to the other in constant time.
 
+use super::budget::WatchLimits;
 use super::kinds::{Modes, WatchKind, WatcherType};
 use super::path_set::PathSet;
 use super::paths::{PathId, Paths};
@@ -30,6 +31,7 @@ pub struct WatchTable {
     pub(super) round: u64,
     /// Watchers triggered per change, by `ChangeKind`.
     pub(super) fan_out: [crate::distribution::Distribution; 4],
+    pub(super) limits: WatchLimits,
 }
 
 /// An open connection.
@@ -105,6 +107,7 @@ impl WatchTable {
             counts: Counts::default(),
             round: 0,
             fan_out: Default::default(),
+            limits: WatchLimits::default(),
         }
     }
 
@@ -233,7 +236,7 @@ impl WatchTable {
         open_conn(&mut self.conns, slot)
     }
 
-    fn find(&self, conn: ConnId, path: &str) -> Option<(Slot, PathId, Modes)> {
+    pub(super) fn find(&self, conn: ConnId, path: &str) -> Option<(Slot, PathId, Modes)> {
         let slot = *self.slots.get(&conn)?;
         let id = self.paths.find(self.paths.hash(path), path)?;
         let modes = self.modes(slot, id);

@@ -80,7 +80,7 @@ fn run(reporter: &Reporter, info: &ServerInfo, word: Word, mask: Option<i64>, ou
         Word::Dump => dump(reporter, info, out),
         Word::Envi => {
             writeln!(out, "Environment:")?;
-            environment(info).iter().try_for_each(|(key, value)| writeln!(out, "{key}={value}"))
+            environment(reporter, info).iter().try_for_each(|(key, value)| writeln!(out, "{key}={value}"))
         }
         Word::Hash => {
             let digests = reporter.digests();
@@ -257,12 +257,13 @@ fn status(reporter: &Reporter, info: &ServerInfo, clients: bool, out: &mut Strin
 }
 
 /// Keeps all of ZooKeeper's keys, because scripts look for them. JVM-specific keys have placeholder values.
-pub(crate) fn environment(info: &ServerInfo) -> Vec<(&'static str, String)> {
+pub(crate) fn environment(reporter: &Reporter, info: &ServerInfo) -> Vec<(&'static str, String)> {
     let system = rustix::system::uname();
     let [host, os, release] = [system.nodename(), system.sysname(), system.release()].map(|s| s.to_string_lossy());
     let variable = |name: &str| std::env::var(name).unwrap_or_default();
     let current_dir = std::env::current_dir().map(|d| d.display().to_string()).unwrap_or_default();
     let (free, total) = memory_mb();
+    let max = reporter.core.memory.limit().map_or(total, |limit| limit.bytes >> 20);
     let arch = if std::env::consts::ARCH == "x86_64" { "amd64" } else { std::env::consts::ARCH };
     vec![
         ("zookeeper.version", info.version.clone()),
@@ -281,7 +282,7 @@ pub(crate) fn environment(info: &ServerInfo) -> Vec<(&'static str, String)> {
         ("user.home", variable("HOME")),
         ("user.dir", current_dir),
         ("os.memory.free", format!("{free}MB")),
-        ("os.memory.max", format!("{total}MB")),
+        ("os.memory.max", format!("{max}MB")),
         ("os.memory.total", format!("{total}MB")),
     ]
 }

@@ -6,8 +6,10 @@
 
 use super::accept;
 use super::activity::Activity;
+use super::buffers::identity_bytes;
 use super::io_thread::{Buffers, READ_BYTES};
 use super::large_read::LargeRead;
+use super::limits::Pacing;
 use super::port::ClientPort;
 #[doc(hidden)]
 pub use super::protocol::Phase;
@@ -84,6 +86,10 @@ pub struct Connection {
     pub(super) drops_backlog: bool,
     /// The core must be notified when this connection closes.
     pub(super) known_to_core: bool,
+    /// It is in its thread's list of stalled connections.
+    pub(super) is_listed_as_stalled: bool,
+    pub(super) identity_bytes: usize,
+    pub(super) pacing: Pacing,
 }
 
 impl Connection {
@@ -102,6 +108,7 @@ impl Connection {
         let local_port = port.options.secure_client_address.and_then(|_| Some(socket.local_addr().ok()?.port()));
         let link = Arc::new(ConnectionHandle { local_port, ..ConnectionHandle::new(id, thread, peer, now.wall) });
         lock(&port.links).insert(id, link.clone());
+        port.core.memory.connections.fetch_add(1, Relaxed);
         Ok(Connection {
             link,
             sender: Sender::new(socket),
@@ -125,6 +132,9 @@ impl Connection {
             activity: Activity::new(now.monotonic),
             drops_backlog: false,
             known_to_core: false,
+            is_listed_as_stalled: false,
+            identity_bytes: 0,
+            pacing: Pacing::default(),
         })
     }
 
@@ -169,6 +179,7 @@ impl Connection {
             turn => turn,
         };
         self.touch_if_active(port, scratch, unsent_bytes);
+        scratch.have_grown |= self.count_buffers(port, self.pending.capacity());
         if turn == Turn::Open && self.waits_for_core_only() {
             self.link.sender.lend(self.sender.lend());
             self.sender_is_lent = true;
@@ -189,6 +200,19 @@ impl Connection {
     }
 
     fn process(&mut self, port: &ClientPort, scratch: &mut Buffers) -> Turn {
+        if self.link.buffered.is_evicted.load(Relaxed) {
+            self.drops_backlog = true;
+            let reason =
+                "memory is short, and its unread responses or unfinished requests take the most (memoryLimitInMb)";
+            self.finish(port, End::Because(reason.into()));
+            return Turn::Closed;
+        }
+        if port.core.incidents.limits.generation() != 0
+            && self.protocol.phase() == Phase::Established
+            && let Err(end) = self.look_up_limits(port, self.protocol.session())
+        {
+            self.finish(port, end);
+        }
         // The client may have resumed its session elsewhere, so the core must not replay this handshake.
         if self.peer_closed && self.protocol.phase() == Phase::Handshaking && is_held(port) {
             self.finish(port, End::Because("closed by the client while this server had no leader".into()));
@@ -209,7 +233,7 @@ impl Connection {
                 Turn::Again
             });
         }
-        if self.sender.waiting() > OUTBOX_BYTES_HIGH && !self.link.outbox.is_urgent() {
+        if self.has_too_much_output(port) && !self.link.outbox.is_urgent() {
             return Turn::Open;
         }
         let mut out = std::mem::take(&mut scratch.write);
@@ -320,6 +344,7 @@ impl Connection {
             match notice {
                 Notice::Established { session, timeout } => {
                     self.protocol.establish(session);
+                    self.pacing.invalidate();
                     self.link.figures.session.store(session.0, Relaxed);
                     self.link.figures.timeout_ms.store(timeout.0 as i32, Relaxed);
                     lock(&port.serving.watches).open(self.link.conn, session, self.protocol.ids().clone());
@@ -338,7 +363,9 @@ impl Connection {
     }
 
     /// Passes the client's new identities on to everything that keeps a copy.
-    pub(super) fn on_authenticated(&self, port: &ClientPort) {
+    pub(super) fn on_authenticated(&mut self, port: &ClientPort) {
+        self.identity_bytes = identity_bytes(self.protocol.ids());
+        self.pacing.invalidate();
         if !self.has_session() {
             return;
         }
@@ -454,12 +481,14 @@ impl Connection {
     pub(super) fn submitted(&mut self, port: &ClientPort, request: InCore, bytes: usize) {
         self.sender.order.submitted_with_size(request, bytes);
         port.outstanding.fetch_add(1, Relaxed);
+        port.core.memory.in_flight.fetch_add(bytes, Relaxed);
         self.link.figures.outstanding.store(self.sender.order.outstanding() as u32, Relaxed);
     }
 
     /// Removes the requests in flight from the server-wide counters, since they will get no response.
     fn release_in_flight(&mut self, port: &ClientPort) {
         let mut abandoned = 0;
+        port.core.memory.in_flight.fetch_sub(self.sender.order.bytes(), Relaxed);
         for request in self.sender.order.abandon() {
             abandoned += 1;
             port.large_bytes.fetch_sub(request.large_bytes as usize, Relaxed);
@@ -493,6 +522,7 @@ impl Connection {
             tracing::debug!("deregistering /{}: {error}", socket_text(self.link.peer));
         }
         lock(&port.links).remove(&self.link.conn);
+        self.release_buffers(port);
         lock(&port.admission).left(self.link.peer.ip());
         if self.has_session() && !port.close_watches(self.link.conn) {
             scratch.unwatching.push_back(self.link.conn);

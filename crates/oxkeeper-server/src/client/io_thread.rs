@@ -20,7 +20,8 @@ use oxkeeper_types::arena::Arena;
 use oxkeeper_types::limits::TOUCH_DELAY_MS_MAX;
 use oxkeeper_types::{ConnId, Millis, SessionId};
 use slab::Slab;
-use std::collections::VecDeque;
+use std::cmp::Reverse;
+use std::collections::{BinaryHeap, VecDeque};
 use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
 
@@ -68,6 +69,12 @@ pub(crate) struct Buffers {
     pub sampler: Sampler,
     /// Closed connections whose watches are removed in slices.
     pub unwatching: VecDeque<ConnId>,
+    /// When to give a limited connection its next turn, in microseconds.
+    pub timers: BinaryHeap<Reverse<(u64, ConnId)>>,
+    /// A stalled connection waits for the memory of other writes.
+    pub waits_for_memory: bool,
+    /// The connection that had its turn holds more memory than before.
+    pub have_grown: bool,
 }
 
 pub struct IoThread {
@@ -141,12 +148,16 @@ impl IoThread {
             || self.events.len() >= EVENTS_MAX;
         let millis = match () {
             () if has_work || !self.port.io[self.index].may_sleep() => 0,
+            () if self.scratch.waits_for_memory => 1,
             () if !self.stalled.is_empty() => self.port.options.stall_time.0.clamp(1, 500) as u64,
             () if self.listeners.iter().any(|entry| entry.failed) => ACCEPT_PAUSE_MS,
             () if !self.scratch.touched.is_empty() => TOUCH_DELAY_MS_MAX as u64 / 2,
             () => self.sweep_wait.0.min(500) as u64,
         };
-        Duration::from_millis(millis)
+        let until = |Reverse((at, _)): &Reverse<(u64, ConnId)>| at.saturating_sub(self.port.serving.clock.micros());
+        Duration::from_millis(
+            self.scratch.timers.peek().map_or(millis, |timer| millis.min(until(timer).div_ceil(1000))),
+        )
     }
 
     /// Runs until the server stops.
@@ -212,8 +223,7 @@ impl IoThread {
             self.submit();
         }
         self.serve_queued(again);
-        let stalled = std::mem::take(&mut self.stalled);
-        self.serve_again(stalled);
+        self.serve_waiting();
         self.handle_churn();
         while let Some(conn) = self.scratch.large_reads.next() {
             self.serve_again([conn]);
@@ -224,6 +234,22 @@ impl IoThread {
             self.sweep(now);
         }
         self.sweep_wait = self.next_sweep - now;
+    }
+
+    /// Retries the stalled connections, and the limited ones whose time has come.
+    fn serve_waiting(&mut self) {
+        self.scratch.waits_for_memory = false;
+        for conn in std::mem::take(&mut self.stalled) {
+            if let Some(slot) = self.slot_of(conn) {
+                self.connections[slot].is_listed_as_stalled = false;
+                self.serve(slot);
+            }
+        }
+        let mut due = Vec::new();
+        while self.scratch.timers.peek().is_some_and(|Reverse((at, _))| *at <= self.port.serving.clock.micros()) {
+            due.extend(self.scratch.timers.pop().map(|Reverse((_, conn))| conn));
+        }
+        self.serve_again(due);
     }
 
     fn submit(&mut self) {
@@ -276,8 +302,14 @@ impl IoThread {
                 connection.is_queued = true;
                 self.again.push(connection.id());
             }
+            Turn::Stalled if std::mem::replace(&mut connection.is_listed_as_stalled, true) => {}
             Turn::Stalled => self.stalled.push(connection.id()),
             Turn::Closed => self.close(slot),
+        }
+        if std::mem::take(&mut self.scratch.have_grown) {
+            // At once, because each further turn of this iteration may take more.
+            let evicted = self.port.evict_if_short();
+            self.serve_queued(evicted.iter().filter(|link| link.thread == self.index).map(|link| link.conn).collect());
         }
     }
 

@@ -9,7 +9,6 @@ use super::port::ClientPort;
 use super::protocol::{Request, write_status};
 use super::requests::End;
 use crate::observability::metrics::bump;
-use crate::util::lock::lock;
 use oxkeeper_machine::sync::atomic::AtomicBool;
 use oxkeeper_machine::sync::atomic::Ordering::{Acquire, Relaxed, Release};
 use oxkeeper_proto::client::keeper::{self, Extension, FLAGS_PATH, Flags, Writes};
@@ -60,9 +59,7 @@ impl ClientPort {
     pub(crate) fn on_new_leader(&self, accepts_writes: bool) {
         let is_lost = self.keeper.accepts_writes.swap(accepts_writes, Release) && !accepts_writes;
         if is_lost && self.keeper.is_enabled.load(Relaxed) {
-            let mut connections: Vec<_> = lock(&self.links).values().map(|link| (link.thread, link.conn)).collect();
-            connections.sort_unstable();
-            connections.into_iter().for_each(|(thread, conn)| self.io[thread].tell(&mut vec![conn]));
+            self.wake_all();
         }
     }
 }

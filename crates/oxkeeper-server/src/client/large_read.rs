@@ -5,7 +5,7 @@
 
 use super::connection::{Connection, Turn};
 use super::port::ClientPort;
-use super::requests::{End, is_held};
+use super::requests::{End, check_restored, is_held};
 use crate::shared::server_state::LockedWatches;
 use crate::shared::views::ViewGuard;
 use crate::util::lock::lock;
@@ -29,6 +29,12 @@ pub(super) struct Running {
     _view: ViewGuard,
     /// When the request arrived and when the read began, in microseconds.
     times: (u64, u64),
+}
+
+impl Running {
+    pub fn bytes(&self) -> usize {
+        self.read.bytes()
+    }
 }
 
 /// Admits one thread's large reads in order.
@@ -119,6 +125,7 @@ impl Connection {
             }
             Slice::More => (queue.is_running, self.large_read) = (true, LargeRead::Running(running)),
             Slice::Done(done, chunks) => {
+                check_restored(running.read.request().op, done)?;
                 let (read, bytes) = (&running.read, chunks.iter().map(Vec::len).sum());
                 chunks.into_iter().for_each(|chunk| self.sender.queue(chunk));
                 self.activity.on_late_response();

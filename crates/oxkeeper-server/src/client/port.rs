@@ -161,7 +161,17 @@ impl ClientPort {
     pub(super) fn admit(&self, client: IpAddr) -> Result<(), String> {
         let mut admission = lock(&self.admission);
         self.descriptors.check(admission.total)?;
+        if !self.core.memory.admits_connection() {
+            return Err(format!("there is no memory for more than {} (memoryLimitInMb)", admission.total));
+        }
         admission.enter(client, self.options.connections_max, self.options.connections_per_address_max)
+    }
+
+    /// Gives every connection a turn.
+    pub(crate) fn wake_all(&self) {
+        let mut connections: Vec<_> = lock(&self.links).values().map(|link| (link.thread, link.conn)).collect();
+        connections.sort_unstable();
+        connections.into_iter().for_each(|(thread, conn)| self.io[thread].tell(&mut vec![conn]));
     }
 
     /// Removes one slice of a closed connection's watches. Returns whether they are all gone.

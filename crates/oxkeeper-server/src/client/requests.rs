@@ -9,6 +9,7 @@ use super::protocol::{Action, Message, ProtocolError, Request, write_status};
 use crate::observability::metrics::bump;
 use crate::shared::connection::order::{Class, InCore};
 use crate::shared::core_queue::CoreEvent;
+use crate::shared::memory::Window;
 use crate::util::clock::to_millis;
 use crate::util::lock::lock;
 use oxkeeper_machine::sync::atomic::Ordering::Relaxed;
@@ -24,6 +25,8 @@ use oxkeeper_types::{ErrorCode, Millis, OpCode, SessionId, Xid, Zxid};
 
 /// The work of any request, apart from its bytes; see [`oxkeeper_replica::read`].
 const REQUEST_WORK: usize = 256;
+/// A write up to this size never waits for the memory of other connections' writes.
+const SMALL_WRITE_BYTES: usize = 2 << 10;
 
 /// Why a connection accepts no more requests. Its buffered output is still sent.
 #[derive(Debug)]
@@ -48,6 +51,15 @@ pub(super) fn is_held(port: &ClientPort) -> bool {
     port.serving.role() == Mode::Looking
 }
 
+/// Clients ignore the error of a setWatches, and would wait for events that never come.
+#[inline]
+pub(super) fn check_restored(op: OpCode, done: ReadDone) -> Result<(), End> {
+    if done.error == ErrorCode::NotReadOnly && matches!(op, OpCode::SetWatches | OpCode::SetWatches2) {
+        return Err(End::Because("there is no memory for its watches (memoryLimitInMb)".into()));
+    }
+    Ok(())
+}
+
 impl Connection {
     /// Processes messages from the front of `bytes` until one must wait. Returns the number of bytes consumed.
     pub(super) fn take_requests(
@@ -60,6 +72,7 @@ impl Connection {
         let start = port.serving.clock.micros();
         let now = to_millis(start);
         let has_lease = port.serving.mode.has_lease(now);
+        let has_limits = port.core.incidents.limits.generation() != 0;
         scratch.sampler.advance(start);
         let mut reading = Reading::default();
         let (mut consumed, submitted_before) = (self.protocol.keeper.discard(bytes.len()), scratch.submitted.len());
@@ -71,7 +84,9 @@ impl Connection {
                 self.interrupted = true;
                 break Ok(());
             }
-            let saturated = port.outstanding.load(Relaxed) > port.options.outstanding_max;
+            let saturated = self.sender.order.outstanding() > 0
+                && (port.outstanding.load(Relaxed) > port.options.outstanding_max
+                    || port.core.memory.window() > Window::Open);
             let (message, length) = match self.protocol.decode(&bytes[consumed..], &self.sender.order, saturated) {
                 Ok(Some(decoded)) => decoded,
                 Ok(None) => break Ok(()),
@@ -81,7 +96,12 @@ impl Connection {
                 Message::Request(request) if !self.has_session() => self.take_sessionless(port, &request, out),
                 // The core closes the connection, or wakes it if the lease is renewed first.
                 Message::Request(_) | Message::Oversized(_) if !has_lease => Ok(false),
-                Message::Request(request) => self.take_request(port, scratch, request, now, &mut reading, out),
+                Message::Request(request) => {
+                    match if has_limits { self.pace(port, scratch, &request, out) } else { Ok(true) } {
+                        Ok(true) => self.take_request(port, scratch, request, now, &mut reading, out),
+                        other => other,
+                    }
+                }
                 Message::Oversized(_) if !self.admit(port, scratch) => Ok(false),
                 Message::Oversized(frame) => self.refuse_oversized(port, &frame, out).map(|()| true),
                 Message::Connect(request) => self.take_handshake(port, scratch, request, now, out).map(|()| true),
@@ -93,6 +113,9 @@ impl Connection {
                     consumed += length;
                     self.work += REQUEST_WORK;
                     reading.tally.taken += 1;
+                    if has_limits {
+                        self.pacing.on_request_taken();
+                    }
                 }
                 Ok(false) => break Ok(()),
                 Err(end) => break Err(end),
@@ -131,6 +154,9 @@ impl Connection {
         now: Millis,
         out: &mut Vec<u8>,
     ) -> Result<(), End> {
+        if port.core.incidents.limits.generation() != 0 {
+            self.look_up_limits(port, request.session)?;
+        }
         if super::query::is_sessionless(port, &request) {
             self.open_sessionless(&request, out);
             return Ok(());
@@ -311,6 +337,7 @@ impl Connection {
         let Some((done, work)) = served else {
             return Ok(self.begin_large_read(port, &mut scratch.large_reads, (state, namespaces), (request, keeper)));
         };
+        check_restored(op, done).inspect_err(|_| out.truncate(start))?;
         self.work += work;
         reading.tally.read(op, xid, body);
         reading.tally.sample(&mut scratch.sampler, request, out.len() - start, work);
@@ -363,7 +390,7 @@ impl Connection {
             self.interrupted = true;
             return Ok(false);
         }
-        if self.is_stalled(port, op, now) {
+        if self.is_stalled(port, op, now) || self.waits_for_memory(port, scratch, (op, frame_bytes), now) {
             return Ok(false);
         }
         if stale.is_some() {
@@ -413,6 +440,26 @@ impl Connection {
         bump(&port.metrics.io[self.link.thread].throttle_waits, 1);
         self.stalled_since.get_or_insert(now);
         true
+    }
+
+    /// Large writes wait while the window is full, and then proceed in the order in which they began to wait.
+    #[inline]
+    fn waits_for_memory(
+        &mut self,
+        port: &ClientPort,
+        scratch: &mut Buffers,
+        write: (OpCode, usize),
+        now: Millis,
+    ) -> bool {
+        let (op, bytes) = write;
+        let waits = bytes > SMALL_WRITE_BYTES
+            && (scratch.waits_for_memory || port.core.memory.window() == Window::Full)
+            && !self.is_throttled(port, op, now);
+        if waits {
+            scratch.waits_for_memory = true;
+            self.stalled_since.get_or_insert(now);
+        }
+        waits
     }
 
     /// Why a stalled request is stale, if it is (ZooKeeper's `Request.isStale`).

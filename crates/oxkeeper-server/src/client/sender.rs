@@ -25,7 +25,7 @@ impl Sender {
         if replies == 0 {
             return;
         }
-        let now = port.serving.clock.now();
+        let (now, bytes_before) = (port.serving.clock.now(), self.order.bytes());
         for _ in 0..replies {
             let request = self.order.answered();
             let latency = (now.monotonic - request.since).0.max(0);
@@ -43,6 +43,7 @@ impl Sender {
             }
         }
         port.outstanding.fetch_sub(replies, Relaxed);
+        port.core.memory.in_flight.fetch_sub(bytes_before - self.order.bytes(), Relaxed);
         stats.outstanding.store(self.order.outstanding() as u32, Relaxed);
     }
 }

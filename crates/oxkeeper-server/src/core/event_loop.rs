@@ -2,11 +2,11 @@
 
 use crate::client::port::ClientPort;
 use crate::client::sender::answer;
+use crate::core::budgets::Budgets;
 use crate::core::probe::{Connections, Probe};
 use crate::core::replica::CoreReplica;
 use crate::core::transfer::Transfers;
 use crate::observability::audit_log::AuditQueue;
-use crate::observability::journal::Kind;
 use crate::observability::metrics::{Metrics, bump};
 use crate::peer::outputs::Peers;
 use crate::persistence::disk_thread::DiskQueue;
@@ -72,7 +72,7 @@ pub(crate) struct EventLoop<R = Replica> {
     digest_log: RateLog,
     /// The first transaction after which the digest differed.
     first_mismatch: Option<Zxid>,
-    refuses_growth: bool,
+    budgets: Budgets,
     /// In the current round.
     began_serving: bool,
 }
@@ -93,7 +93,7 @@ impl<R: CoreReplica + 'static> EventLoop<R> {
             quota_log: RateLog::new(QUOTA_LOG_INTERVAL),
             digest_log: RateLog::new(DIGEST_LOG_INTERVAL),
             first_mismatch: None,
-            refuses_growth: false,
+            budgets: Budgets::default(),
             began_serving: false,
             share,
         }
@@ -184,7 +184,7 @@ impl<R: CoreReplica + 'static> EventLoop<R> {
         self.transfers.take_events(&self.share, &self.replica, &mut self.effects.signals, now);
         self.transfers.limit_held(&self.share.queue.transfer, submitted_bytes);
         self.log_quotas(now.monotonic);
-        self.log_refusals();
+        self.budgets.log_refusals(self.replica.shortage(), &self.share.queue.incidents.journal, now.monotonic);
         self.deliver();
         self.dispatch();
         self.probe.dispatched();
@@ -201,11 +201,19 @@ impl<R: CoreReplica + 'static> EventLoop<R> {
     /// Passes the events that precede a round's inputs. The oracle is read only now, after those inputs have arrived, so
     /// that a process that was paused cannot act on a revoked authorisation.
     fn begin_round(&mut self, state: &State, now: Now) {
-        let EventLoop { replica, effects, peers, share, .. } = self;
+        let EventLoop { replica, effects, peers, share, budgets, .. } = self;
         if take(&mut effects.signals.query_oracle)
             && let Some(oracle) = peers.as_mut().and_then(|peers| peers.oracle.as_mut())
         {
             replica.handle(state, now, Event::Oracle { is_granted: oracle.is_granted() }, effects);
+        }
+        let memory = &share.queue.memory;
+        if budgets.is_due(now.monotonic) {
+            budgets.measure(memory, &state.tree, &mut lock(&share.serving.watches), now.monotonic);
+        }
+        budgets.warn_if_low(memory, &share.queue.incidents.journal);
+        if let Some(budget) = budgets.take_change(memory) {
+            replica.handle(state, now, Event::MemoryBudget(Some(budget)), effects);
         }
         replica.handle(state, now, Event::DiskRoom(share.queue.space.room()), effects);
     }
@@ -225,25 +233,6 @@ impl<R: CoreReplica + 'static> EventLoop<R> {
         if is_vote {
             self.probe.vote_processed(&self.effects.io.peers[before..]);
         }
-    }
-
-    fn log_refusals(&mut self) {
-        let refuses = self.replica.refuses_growth();
-        if std::mem::replace(&mut self.refuses_growth, refuses) == refuses {
-            return;
-        }
-        let text = if refuses {
-            "refusing creates and updates with NotReadOnly (-119), because the disk is full on this server, the leader or too \
-             many followers. Reads, deletes and sessions continue"
-        } else {
-            "no longer refusing creates and updates"
-        };
-        if refuses {
-            tracing::error!("{text}")
-        } else {
-            tracing::info!("{text}")
-        }
-        self.share.queue.incidents.journal.note(Kind::DiskFull, text);
     }
 
     /// Runs at the end of a round, without a lock.
@@ -301,6 +290,7 @@ impl<R: CoreReplica + 'static> EventLoop<R> {
         let locked = serving.clock.moment();
         let now = locked.now;
         self.replica.apply(&mut state, &mut watches, now, &mut self.effects);
+        self.budgets.measure(&self.share.queue.memory, &state.tree, &mut watches, now.monotonic);
         drop(watches);
         let applied = state.tree.last_processed();
         self.deliver();
@@ -357,7 +347,7 @@ impl<R: CoreReplica + 'static> EventLoop<R> {
                 continue;
             };
             let frame = &out.frames[delivery.range.clone()];
-            let mut overflows = false;
+            let (mut overflows, mut has_grown) = (false, false);
             let newly = link.outbox.put(|waiting| {
                 if waiting.bytes.len() + frame.len() > OUTBOX_BYTES_MAX && !waiting.overflowed {
                     overflows = true;
@@ -368,8 +358,12 @@ impl<R: CoreReplica + 'static> EventLoop<R> {
                     waiting.bytes.extend_from_slice(frame);
                     waiting.frames += 1;
                     waiting.replies += usize::from(delivery.is_reply);
+                    has_grown = share.port.count_outbox(link, waiting);
                 }
             });
+            if has_grown {
+                share.port.evict_if_short();
+            }
             if delivery.is_reply && link.figures.session.load(Relaxed) != 0 {
                 // The zxid and the error follow the length and the xid.
                 let zxid = frame[8..16].try_into().expect("a reply has a header");

@@ -1,5 +1,6 @@
 //! The core: feeds events to the replica and dispatches its outputs to clients, peers and the disk.
 
+mod budgets;
 pub mod event_loop;
 mod probe;
 pub mod replica;

@@ -2,6 +2,7 @@
 
 use oxkeeper_replica::report::{Report, WriteStats};
 use oxkeeper_replica::session::ExpiryBuckets;
+use oxkeeper_replica::space::Shortage;
 use oxkeeper_replica::transfer::TransferEvent;
 use oxkeeper_replica::{Effects, Event, Now, Replica, State, WatchTable};
 use oxkeeper_types::Millis;
@@ -13,6 +14,9 @@ pub trait CoreReplica: Send {
     fn has_committed(&self) -> bool;
     fn next_deadline(&self) -> Millis;
     fn refuses_growth(&self) -> bool;
+    fn shortage(&self) -> Shortage {
+        if self.refuses_growth() { Shortage::Disk } else { Shortage::None }
+    }
     fn report(&self) -> Report;
     fn write_stats(&self) -> WriteStats;
     fn local_sessions(&self) -> Option<ExpiryBuckets>;
@@ -35,6 +39,9 @@ impl CoreReplica for Replica {
     }
     fn refuses_growth(&self) -> bool {
         self.refuses_growth()
+    }
+    fn shortage(&self) -> Shortage {
+        self.shortage()
     }
     fn report(&self) -> Report {
         self.report()

@@ -53,12 +53,13 @@ pub(crate) struct AdminRequest {
 }
 
 /// An argument is `None` if it was invalid or never read.
-#[derive(Clone, Copy)]
+#[derive(Clone)]
 pub(crate) enum AdminOperation {
     MoveLeader { target: Option<ServerId> },
     ShedConnections { percentage: Option<u64> },
     KillSession { target: Option<SessionId> },
     Resolve { decision: Option<Decision> },
+    Limit { change: Option<String> },
 }
 
 /// A lifecycle event of the server.
@@ -288,7 +289,8 @@ impl Lines {
         request.session.iter().for_each(|session| field("session", &session.to_string(), out));
         joined_user_names(&self.auth, &request.auth).iter().for_each(|users| field("user", users, out));
         request.auth.iter().find(|id| id.scheme == "ip").iter().for_each(|ip| field("ip", &ip.id, out));
-        let (operation, key, argument) = match request.operation {
+        let (operation, key, argument) = match request.operation.clone() {
+            AdminOperation::Limit { change } => ("limit", "change", change),
             AdminOperation::MoveLeader { target } => ("moveLeader", "target", target.map(|id| id.0.to_string())),
             AdminOperation::KillSession { target } => ("killSession", "target", target.map(|id| id.to_string())),
             AdminOperation::Resolve { decision } => ("resolve", "decision", decision.map(|made| made.to_string())),

@@ -32,9 +32,12 @@ pub(crate) enum Kind {
     ProcessStall,
     DiskStall,
     DiskFull,
+    MemoryLow,
+    MemoryFull,
     Repair,
     Expiry,
     KillSession,
+    Limit,
     /// From a later release.
     #[serde(other)]
     Other,

@@ -8,6 +8,7 @@ use super::batch::Batch;
 use super::link_stats::LinkStats;
 use crate::observability::metrics::SummaryView;
 use crate::observability::metrics::send_queue::SendQueueMetrics;
+use crate::shared::memory::MemoryState;
 use crate::util::lock::lock;
 use oxkeeper_machine::net::TcpStream;
 use oxkeeper_machine::sync::atomic::{AtomicBool, AtomicI64, Ordering::Relaxed};
@@ -65,6 +66,8 @@ struct Queue {
     /// Raises the queue limit by the snapshot bytes sent since the queue was last empty. Live traffic queues after a
     /// snapshot, and a peer that reads faster than that traffic grows is not slow, however large the snapshot.
     image_taken: usize,
+    /// A snapshot was queued since the queue was last empty.
+    has_image: bool,
     /// Sizes of the proposals on this link that have no COMMIT yet, oldest first.
     uncommitted: VecDeque<usize>,
     /// The writer thread is sending an item.
@@ -166,6 +169,7 @@ impl PeerLink {
     pub fn put_image(&self, image: ImageId, generation: u64) {
         let mut queue = lock(&self.queue);
         queue.defer_fresh(0);
+        queue.has_image = true;
         queue.items.push_back(Item::Image { image, generation });
         drop(queue);
         self.wake.notify_one();
@@ -178,6 +182,11 @@ impl PeerLink {
 
     /// Sends the packets added since the last flush without blocking, and queues the remainder.
     pub fn flush(&self) {
+        self.flush_within(&MemoryState::default());
+    }
+
+    /// Like [`PeerLink::flush`], and also disconnects a lagging learner for which there is no memory.
+    pub(super) fn flush_within(&self, memory: &MemoryState) {
         let mut queue = lock(&self.queue);
         if queue.fresh.is_empty() {
             return;
@@ -207,8 +216,16 @@ impl PeerLink {
         }
         queue.defer_fresh(sent);
         let (waiting, max) = (queue.waiting, queue.limit(self.side));
+        let lacks_memory = self.side == Side::Leader && queue.lacks_memory(memory);
         drop(queue);
-        if waiting > max {
+        if lacks_memory {
+            tracing::warn!(
+                "closing the connection with {}: it lags by {waiting} bytes, and memory is short (memoryLimitInMb). Check its \
+                 load and the network",
+                self.peer()
+            );
+            self.shut_down();
+        } else if waiting > max {
             tracing::warn!(
                 "closing the connection with {}: {waiting} bytes are queued, the limit is {max}. Check its load and the network",
                 self.peer()
@@ -269,7 +286,7 @@ impl PeerLink {
                 queue.writing = true;
                 return Some(item);
             }
-            queue.image_taken = 0;
+            (queue.image_taken, queue.has_image) = (0, false);
             queue = self.wake.wait(queue).unwrap_or_else(PoisonError::into_inner);
         }
     }
@@ -314,6 +331,13 @@ impl Queue {
             LINK_BYTES_MAX
         };
         live + self.allowance + self.image_taken
+    }
+
+    fn lacks_memory(&self, memory: &MemoryState) -> bool {
+        let excess =
+            (self.waiting.saturating_sub(self.allowance) as u64).saturating_sub(memory.lag_max(self.has_image));
+        excess > 0 && excess > self.uncommitted.iter().sum::<usize>() as u64
+            || self.has_image && memory.has_saved_too_much()
     }
 
     /// Leaves the batch, apart from its first `sent` bytes, to the writer thread.

@@ -230,7 +230,7 @@ impl Peers {
             self.touched.sort_unstable_by_key(|link| (last.contains(link), *link));
             let links = lock(&self.shared.links);
             for link in self.touched.drain(..).filter_map(|link| links.get(&link)) {
-                link.flush();
+                link.flush_within(&self.shared.core.memory);
             }
         }
         if !self.frames.is_empty() || !self.questions.is_empty() {

@@ -289,6 +289,7 @@ impl DiskThread {
     }
 
     fn persist_part(&mut self, batch: &mut Vec<Persist>) -> Result<(), Halted> {
+        self.persister.roll_at(self.queue.space.roll_bytes());
         let (done, start, end) = self.metrics.disk.timed(|| self.persister.persist(batch));
         let done = done.map_err(|error| self.write_failed(&error))?;
         // Logging must go on if only `dataDir` fails. The previous anchor holds until its log is purged.

@@ -5,6 +5,7 @@ mod history_file;
 pub mod recovery;
 mod replacement;
 pub(crate) mod reserve;
+mod reserve_disk;
 pub(crate) mod resolve;
 pub(crate) mod scrub_thread;
 pub mod snapshot_thread;

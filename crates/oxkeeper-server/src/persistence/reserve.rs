@@ -1,46 +1,78 @@
-//! Space that the server holds on its volumes, and a [`Disk`] that draws on it when a volume is full.
+//! Space that the server holds in each of its directories, for a [`Disk`] that draws on it when a volume is full.
 //!
 //! The reserve is an unlinked file, so no other program can take it, no backup copies it, and it is freed when the
-//! process ends. Only operations that are safe to repeat are retried. A sync never is: a durable write claims its
-//! space first, and any failure after that is passed on.
+//! process ends. A few empty ones hold inodes. Each directory has its own, because project quotas can make one file
+//! system act as two. No call reports a user's or a subvolume's quota, so it is learnt from the first write that exceeds it.
 
 use crate::shared::space::SpaceState;
 use crate::util::lock::lock;
-use oxkeeper_machine::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use oxkeeper_machine::sync::{Arc, Mutex};
-use oxkeeper_machine::thread;
-use oxkeeper_machine::time::Duration;
-use oxkeeper_storage::disk::{BLOCK_BYTES, DirEntry};
-use oxkeeper_storage::space::{Space, is_out_of_space};
-use oxkeeper_storage::{Disk, DiskFile};
-use rustix::process::{Resource, getrlimit};
-use std::collections::btree_map::{BTreeMap, Entry};
-use std::io;
+use oxkeeper_machine::time::{Duration, Instant};
+use oxkeeper_storage::disk::BLOCK_BYTES;
+use oxkeeper_storage::space::{Lack, Space, file_size_limit, is_out_of_space};
+use oxkeeper_storage::{Dirs, Disk, DiskFile};
+use std::collections::BTreeMap;
+use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
 const FILE_NAME: &str = ".reserve.tmp";
-const RETRY_INTERVAL: Duration = Duration::from_millis(100);
+const SPARE_INODES: usize = 6;
+const PROBE_INTERVAL: Duration = Duration::from_secs(2);
+/// A probe doubles what it adds to the quota, within this range.
+const PROBE_STEPS: std::ops::RangeInclusive<u64> = 1 << 20..=1 << 30;
 
-/// The reserves by volume.
 pub(crate) struct Reserves {
-    disk: Arc<dyn Disk>,
-    state: Arc<SpaceState>,
-    held: Mutex<BTreeMap<u64, Held>>,
+    pub(super) disk: Arc<dyn Disk>,
+    pub(super) state: Arc<SpaceState>,
+    dirs: Dirs,
+    held: Mutex<BTreeMap<PathBuf, Held>>,
 }
 
+#[derive(Default)]
 struct Held {
-    file: Box<dyn DiskFile>,
+    file: Option<Box<dyn DiskFile>>,
     bytes: u64,
+    inodes: Vec<Box<dyn DiskFile>>,
+    /// Why the last file could not be created.
+    create_failure: Option<Lack>,
+    /// A file was created although no inode was reported as free.
+    ignores_inode_count: bool,
+    /// What the directory's files and the reserve may take together.
+    quota: Option<u64>,
+    probed_at: Option<Instant>,
 }
 
 impl Held {
     fn shrink_to(&mut self, bytes: u64) -> bool {
-        let has_shrunk = bytes < self.bytes && self.file.set_length(bytes).is_ok();
+        let has_shrunk = bytes < self.bytes && self.file.as_ref().is_some_and(|file| file.set_length(bytes).is_ok());
         if has_shrunk {
             self.bytes = bytes;
         }
         has_shrunk
     }
+
+    /// Allocates `bytes` more, which stay only if `keeps`.
+    fn allocate(&mut self, bytes: u64, keeps: bool) -> io::Result<()> {
+        let file = self.file.as_ref().filter(|_| self.bytes + bytes <= file_size_limit());
+        let result = file.ok_or(ErrorKind::Unsupported)?.reserve(self.bytes, bytes);
+        if keeps && result.is_ok() {
+            self.bytes += bytes;
+        } else if let Some(file) = file {
+            // A failed `fallocate` may keep what it got.
+            let _ = file.set_length(self.bytes);
+        }
+        result
+    }
+}
+
+/// A directory's volume, as far as its quota allows.
+#[derive(Clone, Copy)]
+pub(crate) struct Measurement {
+    pub space: Space,
+    pub held: u64,
+    pub can_create: bool,
+    /// What runs out first.
+    pub lack: Lack,
 }
 
 /// The kind of write, which decides how much of the reserve it may use.
@@ -53,230 +85,117 @@ pub(crate) enum Writer {
 }
 
 impl Reserves {
-    pub fn new(disk: Arc<dyn Disk>, state: Arc<SpaceState>) -> Arc<Reserves> {
-        Arc::new(Reserves { disk, state, held: Mutex::default() })
+    pub fn new(disk: Arc<dyn Disk>, dirs: Dirs, state: Arc<SpaceState>) -> Arc<Reserves> {
+        Arc::new(Reserves { disk, state, dirs, held: Mutex::default() })
     }
 
-    pub fn disk_for(self: &Arc<Self>, writer: Writer) -> Arc<dyn Disk> {
-        Arc::new(ReserveDisk { reserves: self.clone(), writer })
-    }
-
-    /// The volume of `dir`, and the bytes that are held on it.
-    pub fn measure(&self, dir: &Path) -> Option<(Space, u64)> {
-        let held = lock(&self.held);
-        let space = self.disk.space(dir)?;
-        Some((space, held.get(&space.volume).map_or(0, |held| held.bytes)))
-    }
-
-    /// Reserves `wanted` bytes on the volume of `dir`, or as many as leave its margin free. On failure, or on a file
-    /// system without `fallocate`, the reserve keeps its size.
-    pub fn hold(&self, dir: &Path, wanted: u64) {
+    pub fn measure(&self, dir: &Path) -> Option<Measurement> {
         let mut all = lock(&self.held);
-        let Some(space) = self.disk.space(dir) else { return };
-        let held = match all.entry(space.volume) {
-            Entry::Occupied(entry) => entry.into_mut(),
-            Entry::Vacant(entry) => {
-                let path = dir.join(FILE_NAME);
-                let Ok(file) = self.disk.create(&path).and_then(|file| self.disk.remove(&path).map(|()| file)) else {
-                    return;
-                };
-                entry.insert(Held { file, bytes: 0 })
+        let (mut space, held) = (self.disk.space(dir)?, all.entry(dir.to_owned()).or_default());
+        let mut lack = held.create_failure;
+        if let Some(quota) = held.quota {
+            let free = quota.saturating_sub(self.used(dir, held));
+            lack = lack.or((free < space.free).then_some(Lack::Quota));
+            space = Space { total: space.total.min(quota), free: space.free.min(free), ..space };
+        }
+        let (can_create, lack) = (held.create_failure.is_none(), lack.unwrap_or(Lack::Blocks));
+        Some(Measurement { space, held: held.bytes, can_create, lack })
+    }
+
+    fn used(&self, dir: &Path, held: &Held) -> u64 {
+        self.disk.used_bytes(dir).unwrap_or(0) + held.bytes
+    }
+
+    fn create_unlinked(&self, dir: &Path) -> io::Result<Box<dyn DiskFile>> {
+        let path = dir.join(FILE_NAME);
+        self.disk.create(&path).and_then(|file| self.disk.remove(&path).map(|()| file))
+    }
+
+    /// Replaces the inodes that were used, and finds out whether there are more.
+    pub fn hold_inodes(&self, dir: &Path) {
+        let mut all = lock(&self.held);
+        let held = all.entry(dir.to_owned()).or_default();
+        let is_doubtful = !held.ignores_inode_count && self.disk.reports_no_inodes(dir);
+        let needs_proof = is_doubtful || held.create_failure.is_some();
+        let mut create = || -> io::Result<()> {
+            if held.file.is_none() {
+                held.file = Some(self.create_unlinked(dir)?);
             }
+            while held.inodes.len() < SPARE_INODES {
+                held.inodes.push(self.create_unlinked(dir)?);
+            }
+            if needs_proof { self.create_unlinked(dir).map(drop) } else { Ok(()) }
         };
-        // Exceeding the file size limit would raise SIGXFSZ.
-        let wanted = wanted.min(getrlimit(Resource::Fsize).current.unwrap_or(u64::MAX));
-        let bytes = wanted.min(held.bytes + space.free.saturating_sub(space.margin())) / BLOCK_BYTES * BLOCK_BYTES;
+        let failure = create().err().filter(is_out_of_space);
+        held.create_failure = failure.map(|error| Lack::of_failed_create(&*self.disk, dir, &error));
+        held.ignores_inode_count |= is_doubtful && held.create_failure.is_none() && self.disk.reports_no_inodes(dir);
+    }
+
+    /// Reserves `wanted` bytes in `dir`, but at most `growth_max` more. On failure, or on a file system without `fallocate`,
+    /// the reserve keeps its size.
+    pub fn hold(&self, dir: &Path, wanted: u64, growth_max: u64) {
+        let mut all = lock(&self.held);
+        let Some(held) = all.get_mut(dir) else { return };
+        let bytes = wanted.min(held.bytes + growth_max).min(file_size_limit()) / BLOCK_BYTES * BLOCK_BYTES;
         if bytes <= held.bytes {
             held.shrink_to(bytes);
-        } else if held.file.reserve(held.bytes, bytes - held.bytes).is_ok() {
-            held.bytes = bytes;
-        } else {
-            // A failed `fallocate` may keep what it got.
-            let _ = held.file.set_length(held.bytes);
+        } else if held.allocate(bytes - held.bytes, true).is_err_and(|error| error.kind() == ErrorKind::QuotaExceeded) {
+            (held.quota, held.probed_at) = (Some(self.used(dir, held)), None);
+            self.probe(dir, held);
         }
     }
 
-    /// Frees only about `bytes`, because another program may take whatever is left over.
-    fn release(&self, space: Space, bytes: u64, writer: Writer) -> bool {
-        let floor = if writer == Writer::Log { 0 } else { space.reserve() / 2 };
-        let step = bytes.max(space.reserve() / 256).next_multiple_of(BLOCK_BYTES) + BLOCK_BYTES;
+    /// Finds out whether the quota of `dir` has been raised, or other files have left it.
+    pub fn probe_quota(&self, dir: &Path) {
+        lock(&self.held).get_mut(dir).into_iter().for_each(|held| self.probe(dir, held));
+    }
+
+    fn probe(&self, dir: &Path, held: &mut Held) {
+        let is_due = held.probed_at.is_none_or(|at| at.elapsed() >= PROBE_INTERVAL);
+        let Some(quota) = held.quota.filter(|_| is_due) else { return };
+        let (used, mut step) = (self.used(dir, held), *PROBE_STEPS.start());
+        let free = quota.saturating_sub(used);
+        while PROBE_STEPS.contains(&step) {
+            match held.allocate(free + step, false) {
+                Ok(()) => (held.quota, step) = (Some(used + free + step), 2 * step),
+                Err(error) if error.kind() == ErrorKind::QuotaExceeded => break,
+                // Only the next write can tell.
+                Err(_) => (held.quota, step) = (None, 0),
+            }
+        }
+        held.probed_at = Some(Instant::now());
+    }
+
+    /// Returns once no probe is taking up the free space.
+    pub(super) fn wait_for_probe(&self) {
+        drop(lock(&self.held));
+    }
+
+    /// Frees what a write to `path` has lacked: an inode if `bytes` is 0, or else only about `bytes`, because another program may
+    /// take whatever is left over. Returns whether it has freed anything.
+    pub(super) fn release(&self, path: &Path, error: &io::Error, (space, bytes): (Space, u64), writer: Writer) -> bool {
+        let Dirs { snapshots, logs } = &self.dirs;
+        let dir =
+            if path.ancestors().find(|dir| dir == snapshots || dir == logs) == Some(logs) { logs } else { snapshots };
         let mut all = lock(&self.held);
-        all.get_mut(&space.volume).is_some_and(|held| held.shrink_to(held.bytes.saturating_sub(step).max(floor)))
-    }
-}
-
-#[derive(Clone)]
-struct ReserveDisk {
-    reserves: Arc<Reserves>,
-    writer: Writer,
-}
-
-impl ReserveDisk {
-    fn inner(&self) -> &dyn Disk {
-        &*self.reserves.disk
-    }
-
-    fn space_for(&self, path: &Path) -> Option<Space> {
-        path.ancestors().skip(1).find_map(|dir| self.space(dir))
-    }
-
-    /// Repeats `operation`, which needs about `bytes` for `path`, until it has the space.
-    fn retry<T>(&self, path: &Path, bytes: u64, operation: impl Fn() -> io::Result<T>) -> io::Result<T> {
-        let (state, mut stalled) = (&self.reserves.state, None);
-        loop {
-            let error = match operation() {
-                Err(error) if is_out_of_space(&error) => error,
-                other => return other,
-            };
-            let Some(space) = self.space_for(path) else { return Err(error) };
-            let writer = if state.is_installing() { Writer::Log } else { self.writer };
-            if self.reserves.release(space, bytes, writer) {
-                continue;
-            }
-            if writer == Writer::Snapshots || state.is_stopped() {
-                return Err(error);
-            }
-            stalled.get_or_insert_with(|| {
-                tracing::error!(
-                    "cannot write {}: {error}, and the reserve is used up. This server acknowledges nothing until there \
-                     is space. Run `oxkeeper cleanup`, remove other files or grow the volume",
-                    path.display()
-                );
-                state.stalled()
-            });
-            thread::sleep(RETRY_INTERVAL);
+        let Some(held) = all.get_mut(dir) else { return false };
+        let is_log = writer == Writer::Log;
+        self.state.measure_now();
+        if bytes == 0 && held.inodes.len() > if is_log { 0 } else { SPARE_INODES / 2 } {
+            return held.inodes.pop().is_some();
         }
-    }
-
-    fn writable(&self, path: &Path, open: impl Fn() -> io::Result<Box<dyn DiskFile>>) -> io::Result<Box<dyn DiskFile>> {
-        let file = self.retry(path, 0, open)?;
-        Ok(Box::new(ReserveFile { file, path: path.to_owned(), disk: self.clone(), claimed: AtomicU64::new(0) }))
-    }
-}
-
-impl Disk for ReserveDisk {
-    fn create(&self, path: &Path) -> io::Result<Box<dyn DiskFile>> {
-        self.writable(path, || self.inner().create(path))
-    }
-    fn create_direct(&self, path: &Path) -> io::Result<Box<dyn DiskFile>> {
-        self.writable(path, || self.inner().create_direct(path))
-    }
-    fn open(&self, path: &Path) -> io::Result<Box<dyn DiskFile>> {
-        // Opening another user's file copies and syncs it, so it is not retried.
-        self.inner().open(path)
-    }
-    fn open_read(&self, path: &Path) -> io::Result<Box<dyn DiskFile>> {
-        self.inner().open_read(path)
-    }
-    fn open_cold(&self, path: &Path) -> io::Result<Box<dyn DiskFile>> {
-        self.inner().open_cold(path)
-    }
-    fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
-        self.retry(to, 0, || self.inner().rename(from, to))
-    }
-    fn remove(&self, path: &Path) -> io::Result<()> {
-        self.inner().remove(path)
-    }
-    fn link(&self, from: &Path, to: &Path) -> io::Result<()> {
-        self.retry(to, 0, || self.inner().link(from, to))
-    }
-    fn list(&self, dir: &Path) -> io::Result<Vec<DirEntry>> {
-        self.inner().list(dir)
-    }
-    fn create_dir_all(&self, dir: &Path) -> io::Result<()> {
-        self.retry(dir, 0, || self.inner().create_dir_all(dir))
-    }
-    fn is_dir(&self, path: &Path) -> bool {
-        self.inner().is_dir(path)
-    }
-    fn exists(&self, path: &Path) -> bool {
-        self.inner().exists(path)
-    }
-    fn sync_dir(&self, dir: &Path) -> io::Result<()> {
-        self.inner().sync_dir(dir)
-    }
-    fn space(&self, dir: &Path) -> Option<Space> {
-        self.inner().space(dir)
-    }
-}
-
-struct ReserveFile {
-    file: Box<dyn DiskFile>,
-    path: PathBuf,
-    disk: ReserveDisk,
-    /// The end of the last claim. The log writes zeros ahead, so most of its writes need no new one.
-    claimed: AtomicU64,
-}
-
-impl ReserveFile {
-    /// Allocates the range. If `fallocate` is unsupported or fails for another reason than space, this only checks the
-    /// free space and leaves errors for the write to report.
-    fn claim(&self, offset: u64, bytes: u64) -> io::Result<()> {
-        match self.file.reserve(offset, bytes) {
-            Err(error) if !is_out_of_space(&error) => match self.disk.space_for(&self.path) {
-                Some(space) if space.free < bytes => Err(io::ErrorKind::StorageFull.into()),
-                _ => Ok(()),
-            },
-            result => result,
+        if bytes == 0
+            && error.kind() != ErrorKind::QuotaExceeded
+            && self.disk.reports_no_inodes(dir)
+            && !held.ignores_inode_count
+        {
+            return false;
         }
-    }
-}
-
-impl DiskFile for ReserveFile {
-    fn read_at(&self, offset: u64, into: &mut [u8]) -> io::Result<usize> {
-        self.file.read_at(offset, into)
-    }
-    fn write_at(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
-        self.disk.retry(&self.path, bytes.len() as u64, || self.file.write_at(offset, bytes))
-    }
-    fn write_durable_at(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
-        let length = bytes.len() as u64;
-        if offset + length > self.claimed.load(Relaxed) {
-            self.disk.retry(&self.path, length, || self.claim(offset, length))?;
-            self.claimed.store(offset + length, Relaxed);
+        if error.kind() == ErrorKind::QuotaExceeded {
+            (held.quota, held.probed_at) = (Some(self.used(dir, held)), Some(Instant::now()));
         }
-        self.file.write_durable_at(offset, bytes)
-    }
-    fn sync_data(&self) -> io::Result<()> {
-        self.file.sync_data()
-    }
-    fn set_length(&self, length: u64) -> io::Result<()> {
-        self.claimed.fetch_min(length, Relaxed);
-        self.disk.retry(&self.path, 0, || self.file.set_length(length))
-    }
-    fn allocate(&self, length: u64) -> io::Result<()> {
-        self.file.allocate(length)
-    }
-    fn reserve(&self, offset: u64, bytes: u64) -> io::Result<()> {
-        self.file.reserve(offset, bytes)
-    }
-    fn length(&self) -> io::Result<u64> {
-        self.file.length()
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use oxkeeper_storage::fault_disk::{Fault, FaultDisk};
-
-    #[test]
-    fn a_sync_that_fails_for_lack_of_space_is_not_retried() {
-        let (inner, path) = (FaultDisk::new(), Path::new("/data/log.1"));
-        inner.create_dir_all(Path::new("/data")).unwrap();
-        // The real disk reports free space, which enables retries.
-        let reserves = Reserves::new(Arc::new(oxkeeper_storage::RealDisk), Arc::default());
-        let disk = ReserveDisk { reserves, writer: Writer::Log };
-        let file = disk.writable(path, || inner.create(path)).unwrap();
-        let fail = |nth| inner.fail_call(nth, Fault::Once(io::ErrorKind::StorageFull));
-
-        fail(1);
-        file.write_at(0, b"retried").unwrap();
-        fail(1);
-        file.sync_data().unwrap_err();
-        for nth in [1, 2] {
-            fail(nth);
-            file.write_durable_at(0, b"not retried").unwrap_err();
-        }
+        let floor = if is_log { 0 } else { space.reserve().min(held.quota.unwrap_or(u64::MAX) / 16) / 2 };
+        let step = bytes.max(space.reserve() / 256).next_multiple_of(BLOCK_BYTES) + BLOCK_BYTES;
+        held.shrink_to(held.bytes.saturating_sub(step).max(floor))
     }
 }

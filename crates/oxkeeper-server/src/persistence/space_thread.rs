@@ -1,7 +1,7 @@
 //! The space thread: measures the volumes, maintains the reserves, decides when the disk is full, and with autopurge
 //! frees space before it is. `docs/guide/disk-space.md` lists the thresholds. It also polls for `oxkeeper resolve`.
 
-use crate::persistence::reserve::Reserves;
+use crate::persistence::reserve::{Measurement, Reserves};
 use crate::persistence::resolve;
 use crate::shared::core_queue::{CoreEvent, CoreQueue};
 use crate::shared::history::StorageContext;
@@ -14,7 +14,7 @@ use oxkeeper_machine::time::{Duration, Instant};
 use oxkeeper_replica::Input;
 use oxkeeper_storage::names::SnapshotFile;
 use oxkeeper_storage::space::{
-    Space, newest_snapshot, pinned_log_bytes, purge_while, snapshot_bytes, unfinished_snapshots,
+    Lack, Space, newest_snapshot, pinned_log_bytes, purge_while, purgeable_bytes, snapshot_bytes, unfinished_snapshots,
 };
 use oxkeeper_storage::{Compression, Persister, StorageResult};
 use oxkeeper_types::Zxid;
@@ -32,7 +32,7 @@ pub(crate) fn start(
     server: Arc<ServerState>,
     storage: StorageContext,
     core: Arc<CoreQueue>,
-    reserves: Arc<Reserves>,
+    (reserves, margin): (Arc<Reserves>, Option<u64>),
     persister: &mut Persister,
 ) -> io::Result<Option<Member>> {
     let Some(volume) = storage.disk.space(&storage.files.dirs.logs) else { return Ok(None) };
@@ -41,6 +41,8 @@ pub(crate) fn start(
         storage,
         core,
         reserves,
+        margin,
+        roll: (0, 0),
         is_full: false,
         snapshot_bytes: 0,
         scale: 1.0,
@@ -50,6 +52,7 @@ pub(crate) fn start(
     };
     // Before the first client, so that a start on a full disk accepts no growth.
     monitor.estimate_snapshot();
+    monitor.examine();
     monitor.publish();
     monitor.core.supervisor.clone().spawn("space", move || monitor.run(&server)).map(Some)
 }
@@ -58,6 +61,10 @@ struct Monitor {
     storage: StorageContext,
     core: Arc<CoreQueue>,
     reserves: Arc<Reserves>,
+    /// `diskMarginInMb`
+    margin: Option<u64>,
+    /// The size at which the log rolls, and the bytes written when that was determined.
+    roll: (u64, u64),
     is_full: bool,
     /// The expected size of the next snapshot.
     snapshot_bytes: u64,
@@ -76,16 +83,25 @@ struct Volume {
     available: u64,
     /// The reserve, and the rest of the next snapshot if it goes here.
     set_aside: u64,
+    margin: u64,
+    can_create: bool,
+    lack: Lack,
 }
 
 impl Volume {
     /// What is left for growth.
     fn room(&self) -> u64 {
-        self.available.saturating_sub(self.set_aside + self.space.margin())
+        if self.can_create { self.available.saturating_sub(self.set_aside + self.margin) } else { 0 }
     }
 
     fn is_low(&self) -> bool {
-        self.room() < LOW_MARGINS * self.space.margin() + (self.set_aside - self.space.reserve())
+        self.room() < LOW_MARGINS * self.margin + (self.set_aside - self.space.reserve())
+    }
+
+    /// Only a guess, because project quotas share a file system but not their free space.
+    fn is_shared_with(&self, other: &Volume) -> bool {
+        let (a, b) = (self.space, other.space);
+        (a.volume, a.total) == (b.volume, b.total) && a.free.abs_diff(b.free) <= self.margin / 8
     }
 }
 
@@ -94,6 +110,7 @@ impl Monitor {
         let space = self.core.space.clone();
         while !space.is_stopped() {
             self.estimate_snapshot();
+            self.examine();
             if Instant::now() >= self.paused_until
                 && let Err(error) = self.reclaim()
             {
@@ -130,22 +147,42 @@ impl Monitor {
         self.snapshot_bytes = (plain * self.scale) as u64;
     }
 
+    fn dirs(&self) -> impl Iterator<Item = &Path> {
+        let dirs = &self.storage.files.dirs;
+        [&*dirs.snapshots].into_iter().chain((!dirs.are_one()).then_some(&*dirs.logs))
+    }
+
+    /// Looks for what the free space does not show: inodes, and a quota that has grown.
+    fn examine(&self) {
+        for dir in self.dirs() {
+            self.reserves.hold_inodes(dir);
+            if self.volume(dir).is_some_and(|volume| volume.is_low()) {
+                self.reserves.probe_quota(dir);
+            }
+        }
+    }
+
+    fn volume(&self, dir: &Path) -> Option<Volume> {
+        let (disk, dirs) = (&*self.reserves.disk, &self.storage.files.dirs);
+        let Measurement { space, held, can_create, lack } = self.reserves.measure(dir)?;
+        let snapshot = if dir == dirs.snapshots { self.snapshot_bytes } else { 0 };
+        let (available, margin) = (space.free + held, self.margin.unwrap_or(space.margin()));
+        let mut volume = Volume { space, available, set_aside: space.reserve() + snapshot, margin, can_create, lack };
+        // These need a listing, and can only add room.
+        if volume.is_low() {
+            let written: u64 = unfinished_snapshots(disk, dirs).iter().map(|file| file.length).sum();
+            let used = disk.used_bytes(dir).map_or(space, |used| space.for_data(used + snapshot));
+            (volume.set_aside, volume.margin) =
+                (volume.set_aside - written.min(snapshot), self.margin.unwrap_or(used.margin()));
+        }
+        Some(volume)
+    }
+
     /// The volumes of the log and of the snapshots, which may be the same.
     fn measure(&self) -> Option<[Volume; 2]> {
-        let (disk, dirs) = (&*self.storage.disk, &self.storage.files.dirs);
-        let volume = |(space, held): (Space, u64), snapshot: u64| Volume {
-            space,
-            available: space.free + held,
-            set_aside: space.reserve() + snapshot,
-        };
-        let measured = self.reserves.measure(&dirs.snapshots)?;
-        let mut data = volume(measured, self.snapshot_bytes);
-        if data.is_low() {
-            let written = unfinished_snapshots(disk, dirs).iter().map(|file| file.length).sum();
-            data = volume(measured, self.snapshot_bytes.saturating_sub(written));
-        }
-        let log = self.reserves.measure(&dirs.logs)?;
-        Some([if log.0.volume == data.space.volume { data } else { volume(log, 0) }, data])
+        let dirs = &self.storage.files.dirs;
+        let data = self.volume(&dirs.snapshots)?;
+        Some([if dirs.are_one() { data } else { self.volume(&dirs.logs)? }, data])
     }
 
     /// Returns whether the disk has become full, or has room again.
@@ -153,13 +190,13 @@ impl Monitor {
         let (state, dirs) = (&self.core.space, &self.storage.files.dirs);
         let (written, was_full) = (state.written(), state.is_full());
         let Some([log, data]) = self.measure() else { return false };
-        let volumes = [("dataLogDir", &dirs.logs, log), ("dataDir", &dirs.snapshots, data)];
-        for (_, dir, volume) in volumes {
-            self.reserves.hold(dir, volume.set_aside);
+        for (dir, volume) in self.dirs().zip([data, log]) {
+            self.reserves.hold(dir, volume.set_aside, volume.space.free.saturating_sub(volume.margin));
         }
+        let volumes = [("dataLogDir", &dirs.logs, log), ("dataDir", &dirs.snapshots, data)];
         *lock(&state.free) = volumes.iter().map(|(key, _, volume)| (*key, volume.space.free)).collect();
         // Hysteresis: resuming needs more free space than stopping, so that the state does not flap.
-        let is_short = |volume: &Volume| volume.room() <= if self.is_full { volume.space.margin() / 2 } else { 0 };
+        let is_short = |volume: &Volume| volume.room() <= if self.is_full { volume.margin / 2 } else { 0 };
         let short = volumes.into_iter().find(|(.., volume)| is_short(volume));
         match short {
             Some((_, dir, volume)) if !self.is_full => log_full(dir, volume),
@@ -168,8 +205,13 @@ impl Monitor {
         }
         self.is_full = short.is_some();
         // The replica's budget only catches bursts. With some slack, a measurement usually stops the writes first.
-        let margin = log.space.margin();
-        state.publish(written, if self.is_full { 0 } else { log.room() + margin / 4 }, margin / 8);
+        let room = if self.is_full { 0 } else { log.room() + log.margin / 4 };
+        // A purge cannot free the newest log, so it stays within a margin even while an unseen quota seems far away.
+        if written >= self.roll.1 + self.roll.0 {
+            let used = self.reserves.disk.used_bytes(&dirs.logs);
+            self.roll = (used.map_or(log.space, |used| log.space.for_data(used)).margin(), written);
+        }
+        state.publish(written, room, log.margin / 8, self.roll.0.min(log.space.margin()));
         was_full != state.is_full()
     }
 
@@ -181,7 +223,10 @@ impl Monitor {
         if !(may_purge || self.is_full) || !is_low() || !unfinished_snapshots(&**disk, &files.dirs).is_empty() {
             return Ok(());
         }
-        if may_purge {
+        // Older files are worth keeping unless their removal makes a difference.
+        let bytes = if may_purge { purgeable_bytes(&**disk, &files.dirs)? } else { 0 };
+        let helps = |volume: &Volume| volume.is_low() && (bytes >= volume.margin / 4 || !volume.can_create);
+        if bytes > 0 && self.measure().is_some_and(|volumes| volumes.iter().any(helps)) {
             let _files = history.own_files();
             let log = &mut |path: &Path| tracing::info!("removing {}: the disk is nearly full", path.display());
             purge_while(&**disk, &files.dirs, &is_low, log)?;
@@ -199,12 +244,15 @@ impl Monitor {
         if applied <= newest_zxid || data.available < self.snapshot_bytes + data.space.reserve() / 2 {
             return Ok(false);
         }
-        let logs = if log.is_low() { pinned_log_bytes(&*self.storage.disk, &self.storage.files.dirs)? } else { 0 };
-        Ok(if log.space.volume == data.space.volume {
-            log.is_low() && logs + newest_bytes >= self.snapshot_bytes + data.space.margin() / 2
+        let logs = if log.is_low() || log.is_shared_with(&data) {
+            pinned_log_bytes(&*self.storage.disk, &self.storage.files.dirs)?
         } else {
-            logs >= log.space.margin() / 2
-                || (data.is_low() && newest_bytes >= self.snapshot_bytes + data.space.margin() / 2)
+            0
+        };
+        Ok(if log.is_shared_with(&data) {
+            (log.is_low() || data.is_low()) && logs + newest_bytes >= self.snapshot_bytes + data.margin / 2
+        } else {
+            logs >= log.margin / 2 || (data.is_low() && newest_bytes >= self.snapshot_bytes + data.margin / 2)
         })
     }
 
@@ -221,11 +269,16 @@ impl Monitor {
 }
 
 fn log_full(dir: &Path, volume: Volume) {
+    let (left, needed) = (volume.available >> 10, (volume.set_aside + volume.margin) >> 10);
+    let detail = match volume.can_create {
+        true => format!(
+            "{left} KiB are left, and {needed} KiB are needed for the next snapshot, deletes and session changes"
+        ),
+        false => "no file can be created".to_owned(),
+    };
+    let remedy = if volume.lack == Lack::Quota { "raise the quota" } else { "grow the volume" };
+    let (dir, cause) = (dir.display(), volume.lack.suffix());
     tracing::error!(
-        "the disk of {} is full: {} KiB are left, and {} KiB are needed for the next snapshot, deletes and session \
-         changes. Run `oxkeeper cleanup`, remove other files or grow the volume",
-        dir.display(),
-        volume.available >> 10,
-        (volume.set_aside + volume.space.margin()) >> 10
+        "the disk of {dir} is full{cause}: {detail}. Run `oxkeeper cleanup`, remove other files or {remedy}"
     );
 }

@@ -4,7 +4,9 @@ use super::optional::OptionalFeatures;
 use super::topology::Topology;
 use crate::client::sasl::ClientSasl;
 use crate::peer::auth::PeerAuth;
-use oxkeeper_config::{MetricsProvider, ServerConfig};
+use crate::shared::memory::MemoryLimit;
+use oxkeeper_config::{Budgets, MetricsProvider, ServerConfig};
+use oxkeeper_replica::Setup;
 use std::io;
 
 #[derive(Clone, Debug, Default)]
@@ -15,6 +17,8 @@ pub(crate) struct Features {
     pub incident_commands: bool,
     pub peer_auth: PeerAuth,
     pub client_sasl: Option<ClientSasl>,
+    pub budgets: Budgets,
+    pub memory: Option<MemoryLimit>,
 }
 
 impl Features {
@@ -26,6 +30,18 @@ impl Features {
             incident_commands: config.incident_commands,
             peer_auth: PeerAuth::new(config)?,
             client_sasl: ClientSasl::from_config(config)?,
+            budgets: config.budgets,
+            memory: MemoryLimit::of(config),
         })
+    }
+
+    pub fn configure_replica(&self, setup: &mut Setup) {
+        self.topology.configure_replica(setup);
+        self.optional.configure_replica(setup);
+        setup.session_ephemerals_max = self.budgets.session_ephemerals_max;
+        if let Some(limit) = self.memory {
+            setup.zab_features.history_bytes_max = Some(limit.history());
+            setup.zab_features.observer_master_bytes.iter_mut().for_each(|bytes| *bytes = limit.backlog().min(*bytes));
+        }
     }
 }

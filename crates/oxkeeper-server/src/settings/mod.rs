@@ -2,6 +2,7 @@
 
 mod features;
 mod http;
+mod memory;
 mod optional;
 mod prometheus;
 mod sasl;
@@ -11,6 +12,7 @@ mod topology;
 
 #[doc(hidden)]
 pub use crate::legacy::settings::*;
+pub use crate::shared::memory::MemoryLimit;
 pub(crate) use features::Features;
 pub use oxkeeper_peer::dial::QuorumDialer;
 

@@ -5,6 +5,7 @@ use crate::shared::connection::handle::ConnectionHandle;
 use crate::shared::history::ReceivedSnapshot;
 use crate::shared::hosting::Hosting;
 use crate::shared::incidents::Incidents;
+use crate::shared::memory::MemoryState;
 use crate::shared::read_barrier::ReadBarrier;
 use crate::shared::space::SpaceState;
 use crate::shared::transfer::TransferMailbox;
@@ -109,6 +110,7 @@ pub struct CoreQueue {
     pub(crate) incidents: Incidents,
     /// The budget that the core reads before each round.
     pub(crate) space: Arc<SpaceState>,
+    pub(crate) memory: MemoryState,
     /// Locked by the combiner. Present while the core thread runs.
     worker: Mutex<Option<Worker>>,
 }

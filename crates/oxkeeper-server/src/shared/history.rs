@@ -12,6 +12,7 @@ use oxkeeper_storage::Disk;
 use oxkeeper_storage::snapshot::SnapshotWriter;
 use oxkeeper_tree::Tree;
 use oxkeeper_types::limits::DISK_BYTES_MAX;
+use std::sync::OnceLock;
 
 /// What the log and snapshot code needs from the rest of the server.
 #[derive(Clone)]
@@ -34,6 +35,8 @@ pub struct ReceivedSnapshot {
 #[derive(Debug, Default)]
 pub struct Backlog {
     bytes: AtomicUsize,
+    /// A limit below the default.
+    bytes_max: OnceLock<usize>,
 }
 
 impl Backlog {
@@ -45,7 +48,10 @@ impl Backlog {
     }
     /// Whether producers must pause.
     pub fn is_full(&self) -> bool {
-        self.bytes.load(Relaxed) >= DISK_BYTES_MAX
+        self.bytes.load(Relaxed) >= *self.bytes_max.get().unwrap_or(&DISK_BYTES_MAX)
+    }
+    pub(crate) fn limit(&self, bytes: usize) {
+        self.bytes_max.get_or_init(|| bytes.min(DISK_BYTES_MAX));
     }
 }
 

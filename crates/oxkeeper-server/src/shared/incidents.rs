@@ -3,6 +3,7 @@
 use crate::observability::journal::{Journal, shorten};
 use crate::observability::traffic::Client;
 use crate::shared::connection::handle::ConnectionHandle;
+use crate::shared::limits::Limits;
 use crate::shared::server_state::ServerState;
 use crate::util::lock::lock;
 use crate::util::log_text::write_within_line;
@@ -45,6 +46,7 @@ pub(crate) trait QueryService: Send + Sync {
 #[derive(Debug, Default)]
 pub(crate) struct Incidents {
     pub journal: Journal,
+    pub limits: Limits,
     /// Unset with `incidentCommands=false`.
     pub service: OnceLock<Weak<dyn QueryService>>,
     pub client_queries: QueryThreads,

@@ -16,6 +16,8 @@ pub(crate) struct SpaceState {
     is_measured: AtomicBool,
     /// The value of `written` that triggers the next measurement.
     measure_at: AtomicU64,
+    /// The size at which to roll the log, once the disk has been measured.
+    roll_bytes: AtomicU64,
     /// Writes that wait for space.
     stalled: AtomicUsize,
     installing: AtomicUsize,
@@ -69,10 +71,15 @@ impl SpaceState {
     }
 
     /// Publishes a measurement that began at `written`. The next one is due after `step` more bytes.
-    pub fn publish(&self, written: u64, room: u64, step: u64) {
+    pub fn publish(&self, written: u64, room: u64, step: u64, roll_bytes: u64) {
+        self.roll_bytes.store(roll_bytes, Relaxed);
         self.limit.store(if room == 0 { 0 } else { written.saturating_add(room) }, Relaxed);
         self.measure_at.store(written + step, Relaxed);
         self.is_measured.store(true, Relaxed);
+    }
+
+    pub fn roll_bytes(&self) -> u64 {
+        if self.is_measured.load(Relaxed) { self.roll_bytes.load(Relaxed) } else { u64::MAX }
     }
 
     /// The disk counts as full while a write waits for space.
@@ -101,7 +108,7 @@ impl SpaceState {
         self.is_stopped.load(Relaxed)
     }
 
-    fn measure_now(&self) {
+    pub fn measure_now(&self) {
         *lock(&self.is_due) = true;
         self.wake.notify_one();
     }

@@ -161,6 +161,10 @@ impl<N> Outbox<N> {
         }
     }
 
+    pub(crate) fn inspect(&self, look: impl FnOnce(&Waiting<N>)) {
+        look(&self.lock());
+    }
+
     pub(crate) fn has_overflowed(&self) -> bool {
         self.lock().overflowed
     }

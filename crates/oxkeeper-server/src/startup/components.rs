@@ -18,14 +18,15 @@ use crate::persistence::disk_thread::{DiskQueue, DiskThread};
 use crate::persistence::reserve::{Reserves, Writer};
 use crate::persistence::snapshot_thread::{self, SnapshotJobs};
 use crate::persistence::{scrub_thread, space_thread};
-use crate::settings::EnsembleSettings;
+use crate::settings::{EnsembleSettings, Features};
 use crate::shared::connection::handle::ConnectionHandle;
 use crate::shared::core_queue::CoreQueue;
 use crate::shared::history::{History, StorageContext};
-use crate::shared::options::FileOptions;
+use crate::shared::options::{ClientPortOptions, FileOptions};
 use crate::shared::server_state::ServerState;
 use crate::shared::state::SharedState;
 use crate::util::clock::Clock;
+use crate::util::lock::lock;
 use crate::util::supervisor::Supervisor;
 use oxkeeper_machine::sync::Arc;
 use oxkeeper_machine::sync::atomic::Ordering::Relaxed;
@@ -65,7 +66,7 @@ impl Context {
         history.synced.store(state.tree.last_processed().0, Relaxed);
         let state = Arc::new(SharedState::new(state));
         let core = CoreQueue::supervised(&host.supervisor);
-        let reserves = Reserves::new(host.disk.clone(), core.space.clone());
+        let reserves = Reserves::new(host.disk.clone(), files.dirs.clone(), core.space.clone());
         let disk = reserves.disk_for(Writer::Snapshots);
         Context {
             server: Arc::new(ServerState::new(state.clone(), history.clone(), options, clock, role)),
@@ -93,12 +94,32 @@ impl Context {
         }
     }
 
+    pub fn limit_memory(&self, features: &Features, clients: &ClientPortOptions) {
+        lock(&self.server.watches).limits_mut().paths_max = features.budgets.session_watches_max;
+        let Some(limit) = features.memory else { return };
+        let (mib, budget) = (limit.bytes >> 20, limit.budget() >> 20);
+        tracing::info!("the memory limit is {mib} MiB, set by {}; the budget for data is {budget} MiB", limit.source);
+        self.core.memory.set_limit(limit, clients.tls.is_some(), clients.frame_bytes_max);
+        self.server.history.backlog.limit(limit.backlog());
+    }
+
     /// Also starts the space thread, which ends with the disk thread.
-    pub fn start_disk(&self, mut persister: Persister, ensemble: Option<&EnsembleSettings>) -> io::Result<Member> {
+    pub fn start_disk(
+        &self,
+        mut persister: Persister,
+        ensemble: Option<&EnsembleSettings>,
+        margin: Option<u64>,
+    ) -> io::Result<Member> {
         let Context { storage, core, disk, metrics, reserves, .. } = self.clone();
         let storage = StorageContext { disk: reserves.disk_for(Writer::Log), ..storage };
         self.supervisor().on_halt(&disk, DiskQueue::stop);
-        let space = space_thread::start(self.server.clone(), storage.clone(), core.clone(), reserves, &mut persister)?;
+        let space = space_thread::start(
+            self.server.clone(),
+            storage.clone(),
+            core.clone(),
+            (reserves, margin),
+            &mut persister,
+        )?;
         let server_id = ensemble.map_or(0, |ensemble| ensemble.zab.me.0);
         let thread = DiskThread { core, metrics, server: storage, queue: disk, persister, server_id };
         let supervisor = self.supervisor().clone();

@@ -77,8 +77,7 @@ fn start_components<R: CoreReplica + 'static>(
     setup.ensemble = ensemble.as_ref().map(|ensemble| ensemble.zab.clone()).zip(durable);
     setup.admission = Some(admission);
     (setup.replayed, setup.snapshot_wanted) = (replayed, snapshot_wanted);
-    features.topology.configure_replica(&mut setup);
-    features.optional.configure_replica(&mut setup);
+    features.configure_replica(&mut setup);
     let replica = build(setup, &state, clock.now());
     let ensemble = ensemble.as_ref();
     let role = if ensemble.is_some() { Mode::Looking } else { Mode::Standalone };
@@ -86,6 +85,7 @@ fn start_components<R: CoreReplica + 'static>(
     *created = Some(context.clone());
     *lock(&context.storage.history.member.stored) = Some(history);
     context.metrics.recovered(took, replay_time, replayed);
+    context.limit_memory(&features, &client_options);
     if features.has_null_metrics {
         context.metrics.use_null_provider();
     }
@@ -100,7 +100,7 @@ fn start_components<R: CoreReplica + 'static>(
     features.optional.configure_ports(&client_ports.port, peers)?;
     let info = server_info(&context, &client_ports, ensemble.zip(peers), audit.is_some());
 
-    let disk_thread = context.start_disk(persister, ensemble)?;
+    let disk_thread = context.start_disk(persister, ensemble, features.budgets.disk_margin_bytes)?;
     let (snapshot_thread, snapshots) = context.start_snapshots()?;
     let audit = audit.map(|options| context.start_audit_log(options)).transpose()?;
     let incidents = context.incident_service(&client_ports.port, &info, host, peers, audit.as_ref());

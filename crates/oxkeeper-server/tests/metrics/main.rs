@@ -31,6 +31,7 @@ const MOVED_ELSEWHERE: &[(&str, &str)] = &[
     ("src/core/probe/quorum.rs", "quit_leading_due_to_disloyal_voter"),
     ("../oxkeeper/tests/observer_masters.rs", "om_commit_process_time_ms om_proposal_process_time_ms"),
     ("../oxkeeper/tests/full_disks.rs", "oxkeeper_disk_full oxkeeper_disk_free_bytes"),
+    ("../../tests/budgets/test_budget.py", "oxkeeper_memory_buffered_bytes"),
     ("../oxkeeper/tests/mistakes.rs", "oxkeeper_history_info oxkeeper_foreign_messages_total"),
     ("../oxkeeper/tests/mistakes.rs", "oxkeeper_divergences_total oxkeeper_replaced_copies_total"),
     ("../oxkeeper/tests/routines.rs", "oxkeeper_possible_losses_total"),

@@ -93,7 +93,7 @@ pub(super) struct Ledger {
     /// If leaders commit handshakes, the first response after one is a fence. Otherwise a deposed leader may have accepted it, and the
     /// fence is the first write or sync.
     commits_handshakes: bool,
-    has_small_disks: bool,
+    may_refuse: bool,
 }
 
 impl Ledger {
@@ -106,12 +106,12 @@ impl Ledger {
             last_writes: BTreeMap::new(),
             rounds: vec![0; options.machines()],
             commits_handshakes: crate::settings::all_keep_connections(options),
-            has_small_disks: crate::fault::full_disks::capacity(options).is_some(),
+            may_refuse: crate::fault::full_disks::may_refuse(options),
         }
     }
 
     fn record(&mut self, connection: &mut Connection, session: SessionId, request: Request) {
-        let needs_no_space = |write: &Request| write.op == Some(OpCode::Delete) || !self.has_small_disks;
+        let needs_no_space = |write: &Request| write.op == Some(OpCode::Delete) || !self.may_refuse;
         let previous = connection.last_write.replace(request).filter(needs_no_space).map(|write| write.xid);
         let write = Write { server: connection.server, connection: connection.number, previous };
         self.arrived.insert((session, request.xid), write);

@@ -1,7 +1,7 @@
 //! Disks of limited size, which the servers' own files and another program fill, and an operator frees.
 //!
 //! The rule `FullDisk`: no server exits for lack of space, only writes that add data are refused, and only in runs with
-//! such disks. Once space has returned, `Liveness` requires that every client gets a write accepted.
+//! such disks or a memory budget. Once space has returned, `Liveness` requires that every client gets a write accepted.
 
 use super::Fault;
 use crate::machine::PacedDisk;
@@ -41,6 +41,11 @@ pub(crate) fn capacity(options: &RunOptions) -> Option<u64> {
         Some(bug) => bug == Mutant::FullDiskUnnoticed,
     };
     (is_limited && options.locks == Locks::None).then(|| *r.pick(&[512 << 10, 1 << 20, 4 << 20]))
+}
+
+/// Whether a server of this run can be short of disk space or memory.
+pub(crate) fn may_refuse(options: &RunOptions) -> bool {
+    capacity(options).is_some() || super::memory::is_limited(options)
 }
 
 pub(crate) fn has_autopurge(options: &RunOptions) -> bool {
@@ -136,7 +141,7 @@ impl World {
             asked,
             Operation::Create { .. } | Operation::Set { .. } | Operation::SetAcl { .. } | Operation::Multi { .. }
         );
-        if !adds_data || capacity(&self.options).is_none() {
+        if !adds_data || !may_refuse(&self.options) {
             self.check.fail("FullDisk", format!("client {} is refused {asked:?} for lack of space", c + 1));
         }
     }

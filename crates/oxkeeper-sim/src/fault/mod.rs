@@ -11,6 +11,7 @@ pub(crate) mod full_disks;
 mod left_dead;
 mod log_gaps;
 mod machine;
+pub(crate) mod memory;
 mod peers;
 mod strain;
 mod transfer;

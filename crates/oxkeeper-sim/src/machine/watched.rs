@@ -4,6 +4,7 @@ use super::disk::pass_point;
 use super::fault_injector::FaultInjector;
 use super::kernel::with;
 use crate::check::{LearnerRequest, SessionActivity};
+use crate::fault::memory::Budget;
 use crate::old_learner::{OldLearner, Sent};
 use crate::points;
 use crate::swarm::RunOptions;
@@ -59,6 +60,8 @@ pub enum Observation {
     Control(Control),
     Peer(PeerOutput),
     Members(Members),
+    /// How the server has exceeded its memory budget.
+    OverBudget(String),
     /// All outputs of a step have been observed.
     EndOfStep,
     Applied {
@@ -77,6 +80,7 @@ pub struct Watched {
     old_learner: Option<(LinkId, OldLearner)>,
     old_learners: bool,
     fault_injector: FaultInjector,
+    budget: Option<Budget>,
     /// The sessions of the inputs that the replica holds.
     held_sessions: Vec<SessionId>,
     /// Signals that callers of the deprecated methods have yet to poll.
@@ -120,6 +124,7 @@ impl Watched {
             old_learner: None,
             old_learners: options.old_learners,
             fault_injector: FaultInjector::new(options.planted),
+            budget: Budget::of(options, machine),
             held_sessions: Vec::new(),
             unpolled: Signals::default(),
         }
@@ -165,6 +170,11 @@ impl Watched {
         let (held, session) = (self.replica.held_inputs(), session_of(&input));
         self.replica.handle(state, now, input, effects);
         self.observe_replay(held, session);
+        if let Some(budget) = &self.budget
+            && let Err(how) = budget.check(&state.tree, &effects.io.persist[persists..], || self.replica.report().mode)
+        {
+            self.observe(Observation::OverBudget(how));
+        }
         let out = &mut effects.io;
         if let Some(asked) = asked.as_ref().filter(|_| self.replica.held_inputs() > held) {
             self.observe(Observation::Held(asked.link()));
@@ -324,6 +334,11 @@ impl CoreReplica for Watched {
             with(|kernel| kernel.core_rounds[self.machine] += 1);
         }
         let from = lengths(&effects.io);
+        if let Some(budget) =
+            self.budget.as_mut().and_then(|budget| budget.advance(with(|kernel| kernel.now), &state.tree))
+        {
+            self.replica.handle(state, now, Event::MemoryBudget(budget), effects);
+        }
         self.replica.handle(state, now, event, effects);
         if !is_routine || effects.io.peers.len() > from[1] {
             self.pass_old_learner(&mut effects.io, from[1]);

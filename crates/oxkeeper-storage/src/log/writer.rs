@@ -83,6 +83,8 @@ pub struct LogWriter {
     pub(crate) disk: Arc<dyn Disk>,
     pub(crate) dirs: Dirs,
     options: LogOptions,
+    /// Lowers [`LogOptions::file_bytes_max`] while space is short.
+    pub(crate) roll_bytes: u64,
     /// The last transaction appended, or recovered.
     last: Zxid,
     current: Option<Current>,
@@ -126,6 +128,7 @@ impl LogWriter {
             disk,
             dirs,
             options,
+            roll_bytes: u64::MAX,
             last,
             current: None,
             rolled: Vec::new(),
@@ -190,7 +193,7 @@ impl LogWriter {
     pub fn sync(&mut self) -> StorageResult<()> {
         self.sync_rolled()?;
         self.write_out(self.options.force_sync)?;
-        let max = self.options.file_bytes_max.unwrap_or(u64::MAX);
+        let max = self.options.file_bytes_max.unwrap_or(u64::MAX).min(self.roll_bytes);
         if self.current.as_ref().is_some_and(|current| current.written > max) {
             // The file is already synced, and trimming it need not be durable.
             self.roll()?;

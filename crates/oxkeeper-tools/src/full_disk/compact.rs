@@ -1,7 +1,8 @@
 //! Replaces the logs of a stopped server with one snapshot.
 //!
 //! If the snapshot does not fit, it is written to a scratch directory and linked into the data directory until the logs
-//! are gone. A symbolic link takes no data block, and a server can start from it after a crash at any point.
+//! are gone. A server can start from that link after a crash at any point. If even the link does not fit, as on XFS, the old
+//! snapshots go first, so that no server starts until it exists.
 
 use super::{Outcome, Report, remove, removing, used_bytes};
 use oxkeeper_storage::names::{CURRENT_EPOCH, LAST_SYNCED, SnapshotFile, list_logs, list_snapshots, snapshot_tmp_name};
@@ -22,6 +23,10 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 const SCRATCH_PREFIX: &str = "oxkeeper-cleanup-";
+/// What XFS sets aside to create a link, with plenty to spare.
+const LINK_BYTES: u64 = 1 << 20;
+/// A log of this size has its first transaction.
+const LOG_KEPT_BYTES: u64 = 3 << 20;
 
 /// The caller holds the directories' lock.
 pub(super) fn compact(dirs: &Dirs, report: Report<'_>) -> Outcome {
@@ -42,7 +47,7 @@ pub(super) fn compact(dirs: &Dirs, report: Report<'_>) -> Outcome {
         if volumes[0] == volumes[1] && base.compression == Compression::None && snapshot_bytes(&tree) >= freed {
             return Ok(());
         }
-        staged = write(dirs, &mut tree, &base, report)?;
+        staged = write(dirs, &mut tree, &base, is_closed, report)?;
     }
     purge_while(&RealDisk, dirs, &|| true, &mut |path| report(&removing(path)))?;
     // No server appends to a log that it has closed, so the snapshot holds all of these.
@@ -94,6 +99,7 @@ fn write(
     dirs: &Dirs,
     tree: &mut Tree,
     base: &SnapshotFile,
+    are_logs_closed: bool,
     report: Report<'_>,
 ) -> Result<Option<SnapshotFile>, Box<dyn Error>> {
     let trailers = verify(&RealDisk, base)?;
@@ -112,18 +118,54 @@ fn write(
         }
     }
     let scratch = create_scratch(dirs)?;
-    let mut stage = || -> Result<_, Box<dyn Error>> {
+    let stage = || -> Result<_, Box<dyn Error>> {
         let scratch_dirs = Dirs { snapshots: scratch.clone(), logs: scratch.clone() };
         let file = write_frozen(Arc::new(RealDisk), &scratch_dirs, tree, &options)?;
         copy_access(&base.path, &file.path)?;
         let path = dirs.snapshot_path(file.zxid, file.compression);
-        symlink(&file.path, &path).map_err(|e| StorageError::io("create", &path, e))?;
-        report(&format!("Wrote {}. Keep it until it has been moved to {}", file.path.display(), path.display()));
-        Ok(SnapshotFile { path, ..file })
+        let is_linked = match symlink(&file.path, &path) {
+            Ok(()) => true,
+            Err(error) if is_out_of_space(&error) && are_logs_closed && can_make_room(dirs) => false,
+            Err(error) => return Err(StorageError::io("create", &path, error).into()),
+        };
+        Ok((file, path, is_linked))
     };
-    let link = stage().inspect_err(|_| drop(fs::remove_dir_all(&scratch)))?;
+    let (file, path, is_linked) = { stage }().inspect_err(|_| drop(fs::remove_dir_all(&scratch)))?;
+    report(&format!("Wrote {}. Keep it until it has been moved to {}", file.path.display(), path.display()));
+    if !is_linked && let Err(error) = make_room_and_link(dirs, &file.path, &path, report) {
+        let (source, path) = (file.path.display(), path.display());
+        return Err(format!("{error}. The data is now only in {source}. Free space, and copy it to {path}").into());
+    }
+    let link = SnapshotFile { path, ..file };
     RealDisk.sync_dir(&dirs.snapshots).map_err(|e| StorageError::io("sync directory", &dirs.snapshots, e))?;
     Ok(Some(link))
+}
+
+/// Whether removing the old files frees enough to be worth the risk, and leaves a log that stops a start.
+fn can_make_room(dirs: &Dirs) -> bool {
+    let Ok(logs) = list_logs(&RealDisk, &dirs.logs) else { return false };
+    let kept = if dirs.are_one() { logs.last().map_or(0, |log| used_bytes(&log.path).min(LOG_KEPT_BYTES)) } else { 0 };
+    RealDisk.used_bytes(&dirs.snapshots).is_some_and(|used| used >= kept + LINK_BYTES)
+}
+
+/// Removes old files until the link fits. `source` is durable and holds everything that they do.
+fn make_room_and_link(dirs: &Dirs, source: &Path, link: &Path, report: Report<'_>) -> Outcome {
+    // ZooKeeper and Oxkeeper both refuse to start from logs without any snapshot.
+    for file in list_snapshots(&RealDisk, &dirs.snapshots)?.iter().rev() {
+        remove(&dirs.snapshots, &file.path, report)?;
+    }
+    let logs = list_logs(&RealDisk, &dirs.logs)?;
+    for (at, log) in logs.iter().enumerate() {
+        if symlink(source, link).is_ok() {
+            return Ok(());
+        } else if at + 1 < logs.len() {
+            remove(&dirs.logs, &log.path, report)?;
+        } else {
+            let file = File::options().write(true).open(&log.path)?;
+            file.set_len(log.length.min(LOG_KEPT_BYTES)).and_then(|()| file.sync_all())?;
+        }
+    }
+    Ok(symlink(source, link).map_err(|e| StorageError::io("create", link, e))?)
 }
 
 /// A directory that only the data's owner can read, and that survives a power failure if the data does.

@@ -5,7 +5,9 @@ mod compact;
 use compact::compact;
 use oxkeeper_storage::log::truncate::remove_durably;
 use oxkeeper_storage::recovery::replaced;
-use oxkeeper_storage::space::{Space, newest_snapshot, pinned_log_bytes, purge_while, unfinished_snapshots};
+use oxkeeper_storage::space::{
+    Lack, Space, newest_snapshot, pinned_log_bytes, probe, purge_while, unfinished_snapshots,
+};
 use oxkeeper_storage::{DirLock, Dirs, Disk, RealDisk};
 use std::error::Error;
 use std::fs;
@@ -27,11 +29,17 @@ type Report<'a> = &'a mut dyn FnMut(&str);
 pub fn free(dirs: &Dirs, report: Report<'_>) -> Result<(), Box<dyn Error>> {
     let volumes = Volumes { dirs, is_served: dirs.snapshots.parent().is_some_and(DirLock::is_taken) };
     compact::finish_interrupted(dirs, report)?;
-    let Some((dir, _)) = volumes.short_of(FULL_MARGINS) else { return Ok(()) };
-    report(&format!("The disk of {} is full: keeping fewer snapshots and logs", dir.display()));
+    let Some((dir, _, lack)) = volumes.short_of(FULL_MARGINS) else { return Ok(()) };
+    report(&format!("The disk of {} is full{}: keeping fewer snapshots and logs", dir.display(), lack.suffix()));
     let outcome = if volumes.is_served { volumes.free_served(report) } else { volumes.free_stopped(report) };
-    let Some((dir, space)) = volumes.short_of(FULL_MARGINS) else { return outcome };
-    let mut text = format!("The disk of {} is still full: {} KiB are free.", dir.display(), space.free >> 10);
+    let Some((dir, space, lack)) = volumes.short_of(FULL_MARGINS) else { return outcome };
+    // A server sizes its thresholds by its quota, which may be far below the size that this assumes.
+    if lack == Lack::Quota && probe(&RealDisk, dir, RealDisk.used_bytes(dir).unwrap_or(0) / 4 + (1 << 20)).is_none() {
+        return outcome;
+    }
+    let detail =
+        if lack == Lack::Blocks { format!(": {} KiB are free", space.free >> 10) } else { lack.suffix().into() };
+    let mut text = format!("The disk of {} is still full{detail}.", dir.display());
     if let Err(error) = outcome {
         text += &format!("\nCannot free more: {error}");
     }
@@ -52,13 +60,18 @@ struct Volumes<'a> {
 
 impl Volumes<'_> {
     /// A volume with less than this many margins free, besides what a starting server will reserve.
-    fn short_of(&self, margins: u64) -> Option<(&Path, Space)> {
+    fn short_of(&self, margins: u64) -> Option<(&Path, Space, Lack)> {
         let Dirs { snapshots, logs } = self.dirs;
         let newest = newest_snapshot(&RealDisk, self.dirs).map_or(0, |file| file.length);
         [(logs, 0), (snapshots, newest)].into_iter().find_map(|(dir, snapshot)| {
-            let space = RealDisk.space(dir)?;
-            let reserve = if self.is_served { 0 } else { space.reserve() + snapshot };
-            (space.free < margins * space.margin() + reserve).then_some((dir.as_path(), space))
+            let (space, used) = (RealDisk.space(dir)?, RealDisk.used_bytes(dir).unwrap_or(0) + snapshot);
+            let needed =
+                |space: Space| margins * space.margin() + if self.is_served { 0 } else { space.reserve() + snapshot };
+            let lack = match needed(space.for_data(used)) {
+                bytes if space.free < bytes => Lack::Blocks,
+                bytes => probe(&RealDisk, dir, bytes)?,
+            };
+            Some((dir.as_path(), space, lack))
         })
     }
 

@@ -10,7 +10,7 @@ fn options(me: i64) -> ZabOptions {
     ZabOptions { reconfig_enabled: true, ..ZabOptions::new(ServerId(me), members(&[1, 2], &[4], Zxid::ZERO)) }
 }
 
-const ORACLE: Features = Features { oracle: true, observer_master_bytes: None };
+const ORACLE: Features = Features { oracle: true, observer_master_bytes: None, history_bytes_max: None };
 
 fn elected_alone(me: i64) -> Bench {
     let mut b = Bench::with_features(options(me), ORACLE, durable(3));

@@ -18,11 +18,13 @@ const RETRY_PAUSE: Duration = Duration::from_millis(200);
 struct Outcome {
     last: Zxid,
     nodes: usize,
+    memory_needed: u64,
     needs_peers: bool,
     repairs: Vec<Finding>,
 }
 
-pub fn check(files: &FileOptions, config: &Path, out: &mut Section) {
+/// Returns the memory that the tree needs, if it opens.
+pub fn check(files: &FileOptions, config: &Path, out: &mut Section) -> Option<u64> {
     let mut outcome = recover(files);
     for _ in 0..RETRIES {
         if !outcome.as_ref().is_ok_and(|outcome| outcome.repairs.is_empty() && !outcome.needs_peers) {
@@ -30,11 +32,12 @@ pub fn check(files: &FileOptions, config: &Path, out: &mut Section) {
             outcome = recover(files);
         }
     }
-    let Outcome { last, nodes, needs_peers, repairs } = match outcome {
+    let Outcome { last, nodes, memory_needed, needs_peers, repairs } = match outcome {
         Ok(outcome) => outcome,
         Err(error) => {
             let error = error.to_string().replace(ZOO_CFG, &quoted_path(config));
-            return out.fail(format!("{error} (`oxkeeper verify` reports on each file)"));
+            out.fail(format!("{error} (`oxkeeper verify` reports on each file)"));
+            return None;
         }
     };
     repairs.iter().for_each(|repair| out.warn(format!("a start would log: {}", repair.text)));
@@ -48,6 +51,7 @@ pub fn check(files: &FileOptions, config: &Path, out: &mut Section) {
     } else {
         out.ok(format!("{dir} opens with {nodes} nodes at zxid {last}"));
     }
+    Some(memory_needed)
 }
 
 fn recover(files: &FileOptions) -> Result<Outcome, StorageError> {
@@ -57,6 +61,7 @@ fn recover(files: &FileOptions) -> Result<Outcome, StorageError> {
     Ok(Outcome {
         last: recovered.last,
         nodes: recovered.tree.node_count(),
+        memory_needed: recovered.tree.memory().needed(),
         needs_peers: recovered.report.wound.is_some(),
         repairs: recovered.report.findings().into_iter().filter(|finding| finding.weight > Weight::Usual).collect(),
     })

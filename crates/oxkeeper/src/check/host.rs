@@ -1,8 +1,8 @@
-//! Checks what the server needs from its host: permissions, file descriptors and disk space.
+//! Checks what the server needs from its host: permissions, file descriptors, memory and disk space.
 
 use super::report::{Section, Status};
-use oxkeeper_config::Config;
-use oxkeeper_server::settings::ServerSettings;
+use oxkeeper_config::{Config, ServerConfig};
+use oxkeeper_server::settings::{MemoryLimit, ServerSettings};
 use oxkeeper_server::shared::options::FileOptions;
 use oxkeeper_server::storage::Dirs;
 use rustix::fs::{Access, access, statvfs};
@@ -66,6 +66,28 @@ pub fn check_file_limit(config: &Config, out: &mut Section) {
     }
     let status = if limit < FILE_LIMIT_MIN { Status::Fail } else { Status::Warn };
     out.add(status, format!("{message}; raise it (ulimit -Hn, LimitNOFILE)"));
+}
+
+pub fn check_memory(config: &ServerConfig, needed: u64, out: &mut Section) {
+    let Some(limit) = MemoryLimit::of(config) else { return out.ok("there is no memory limit") };
+    if let Some(system) = MemoryLimit::of_system().filter(|system| system.bytes < limit.bytes) {
+        out.warn(format!("memoryLimitInMb exceeds the {} MiB of {}; lower it", system.bytes / MIB, system.source));
+    }
+    let (status, advice) = match needed {
+        _ if needed >= limit.budget() => {
+            (Status::Warn, ", so creates will be refused; raise the limit or delete nodes")
+        }
+        _ if needed >= limit.warning() => (Status::Warn, "; raise the limit before it is used up"),
+        _ => (Status::Ok, ""),
+    };
+    let [bytes, budget, needed] = [limit.bytes, limit.budget(), needed].map(|bytes| bytes / MIB);
+    let source = limit.source;
+    out.add(
+        status,
+        format!(
+            "the limit is {bytes} MiB, set by {source}; the tree needs {needed} MiB of a budget of {budget} MiB{advice}"
+        ),
+    );
 }
 
 pub fn check_free_space(files: &FileOptions, out: &mut Section) {

@@ -20,10 +20,10 @@ use std::process::ExitCode;
 #[derive(Args)]
 #[command(after_help = "\
 Checks settings, JVM flags, key stores, SASL, permissions, the data directory,
-the open file limit, free space, the peer ports, and whether the other servers
-form a quorum. It is safe while a server is running, but needs enough memory to
-load the data. Run it with the user, environment and working directory that the
-server will have.
+the open file limit, memory, free space, the peer ports, and whether the other
+servers form a quorum. It is safe while a server is running, but needs enough
+memory to load the data. Run it with the user, environment and working directory
+that the server will have.
 
 Exit status: 0 go (possibly with warnings), 1 no-go.
 
@@ -69,8 +69,9 @@ fn check_all(arguments: &CheckArguments, report: &mut Report) {
     let files = oxkeeper_server::settings::files(&config, oxkeeper_server::util::random::from_system());
     jvm::check(&config, &arguments.properties, &mut report.section("jvm"));
     host::check_permissions(&config, &files.dirs, settings.as_ref(), &mut report.section("permissions"));
-    data::check(&files, arguments.config.as_ref(), &mut report.section("data"));
+    let memory_needed = data::check(&files, arguments.config.as_ref(), &mut report.section("data"));
     host::check_file_limit(&config, &mut report.section("limits"));
+    host::check_memory(&config, memory_needed.unwrap_or(0), &mut report.section("memory"));
     host::check_free_space(&files, &mut report.section("disk"));
     // Last, because its result goes stale soonest.
     ensemble::check(&config, settings.as_ref(), &mut report.section("ensemble"));

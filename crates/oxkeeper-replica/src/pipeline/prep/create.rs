@@ -92,6 +92,12 @@ impl Prep {
             let growth = Growth { nodes: 1, bytes: new.data.as_ref().map_or(0, Bytes::len) as i64 };
             quota::check(cx.tree, &path, growth, &mut self.quotas_exceeded)?;
         }
+        if let Some(max) = self.session_ephemerals_max
+            && let Owner::Session(session) = new.owner(cx, mode)
+            && self.overlay.owns_at_least(cx.tree, session, max)
+        {
+            return Err(ErrorCode::QuotaExceeded);
+        }
         let acl = cx.expand(acl)?;
         cx.check_fits(&path, new.data.as_ref().map_or(0, Bytes::len), &acl)?;
 

@@ -138,6 +138,7 @@ pub struct Prep {
     last_acl: AclList,
     /// The next request comes from a local session, which cannot own ephemeral nodes.
     pub(crate) is_local_session: bool,
+    pub(crate) session_ephemerals_max: Option<usize>,
 }
 
 impl Prep {
@@ -151,6 +152,7 @@ impl Prep {
             last_acl: open_acl.clone(),
             open_acl,
             is_local_session: false,
+            session_ephemerals_max: None,
         }
     }
 

@@ -306,6 +306,15 @@ impl Overlay {
         paths
     }
 
+    /// Whether the session has `count` ephemeral nodes or more after all pending transactions.
+    pub fn owns_at_least(&self, tree: &Tree, session: SessionId, count: usize) -> bool {
+        let both = tree.ephemerals_count_of(session) + self.ephemerals.get(&session).map_or(0, Vec::len);
+        let is_superseded = |slot: &&u32| {
+            tree.node(&self.slots[**slot as usize].path).is_some_and(|node| node.owner() == Owner::Session(session))
+        };
+        both >= count && both - self.index.iter().filter(is_superseded).count() >= count
+    }
+
     /// Sets a savepoint, which [`Overlay::keep`] or [`Overlay::roll_back`] ends.
     pub fn begin(&mut self, tree: &Tree) {
         assert!(

@@ -100,6 +100,22 @@ pub(super) const METRICS: &[Metric] = &[
     )
     .by("dir"),
     metric(
+        "oxkeeper_memory_budget_bytes",
+        "The share of the memory limit beyond which the tree does not grow, or 0 without a limit.",
+        Gauge(|s| s.reporter.core.memory.limit().map_or(0, |limit| limit.budget() as i64)),
+    ),
+    metric(
+        "oxkeeper_memory_used_bytes",
+        "What counts against that budget: the tree with room for a copy, watches, and connections.",
+        GaugeSet(|s, emit| s.reporter.core.memory.uses().into_iter().for_each(|(part, bytes)| emit(part, bytes as i64))),
+    )
+    .by("part"),
+    metric(
+        "oxkeeper_memory_buffered_bytes",
+        "Unfinished requests and unread responses of all connections.",
+        Gauge(|s| s.reporter.core.memory.buffers() as i64),
+    ),
+    metric(
         "oxkeeper_degraded",
         "1 while this server has lost data and does not vote.",
         Gauge(|s| {

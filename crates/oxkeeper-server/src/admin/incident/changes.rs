@@ -26,6 +26,8 @@ const ABANDONED_MICROS: u64 = 5_000_000;
 /// How long a scan waits for this server's log to catch up with its tree.
 const LOG_WAIT: Duration = Duration::from_secs(1);
 const EXPORT_BYTES_MAX: usize = 32 << 20;
+/// An export is held as nodes, as a document, and twice as a response.
+const EXPORT_COPIES: u64 = 5;
 
 #[derive(Default)]
 pub(super) struct Scans(Mutex<BTreeMap<String, Arc<Scan>>>);
@@ -86,8 +88,11 @@ impl Service {
         let (path, is_recursive, before) =
             (parameters.path(None)?, parameters.flag("recursive")?, parameters.zxid("zxid")?);
         let request = Request { path, is_recursive, since: None, limit: LIMIT_DEFAULT };
+        // Each export leaves half of the memory to the next.
+        let room = (self.reporter.core.memory.buffers_max() / EXPORT_COPIES) >> lock(&self.scans.0).len();
+        let bytes_max = room.clamp(1 << 20, EXPORT_BYTES_MAX as u64) as usize;
         self.start_scan(caller, parameters, notes, move |_, files, reader| {
-            let export = changes::export(files, &request, before, reader, EXPORT_BYTES_MAX);
+            let export = changes::export(files, &request, before, reader, bytes_max);
             let export = export.map_err(|why| Error(ErrorKind::NotFound, why))?;
             let notes = Notes { texts: export.notes, is_partial: export.is_partial };
             // The macro would copy the document.

@@ -4,6 +4,7 @@ use super::{Notes, Service};
 use crate::admin::four_letter;
 use crate::peer::address::Place;
 use crate::peer::queries::{self, TIMEOUT};
+use crate::shared::limits::Entry;
 use oxkeeper_machine::sync::mpsc::channel;
 use oxkeeper_machine::time::{Duration, Instant};
 use oxkeeper_proto::frame::FourLetterWord;
@@ -40,6 +41,10 @@ pub(crate) enum Query {
     KillLocalSession {
         session: i64,
     },
+    /// The member adopts the newer entries, and responds with its table.
+    Limits {
+        entries: Vec<Entry>,
+    },
 }
 
 pub(crate) enum Response {
@@ -73,6 +78,7 @@ impl Service {
             Query::Connections { sessions } => json!(self.local_connections(sessions.as_ref())),
             Query::Clients { sessions } => json!(self.local_clients(sessions)),
             Query::KillLocalSession { session } => self.kill_local_session(*session).into(),
+            Query::Limits { entries } => json!(self.local_limits(entries)),
         }
     }
 

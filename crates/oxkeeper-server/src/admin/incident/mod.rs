@@ -1,4 +1,4 @@
-//! The incident commands: `top clients`, `top paths`, `sessions`, `session`, `owner`, `kill-session`, `changes`, `events` and `status`.
+//! The incident commands: `top clients`, `top paths`, `sessions`, `session`, `owner`, `kill-session`, `limit`, `changes`, `events` and `status`.
 //!
 //! The client port, the AdminServer and the console all pass a name and URL-encoded parameters to [`Service::run`]. It checks
 //! the caller's rights, queries every member, and combines the responses. The result is a JSON object with `rows`, `notes` and
@@ -8,6 +8,7 @@ mod changes;
 mod events;
 pub(crate) mod four_letter_client;
 mod growth;
+mod limit;
 pub(crate) mod members;
 mod owner;
 mod parameters;
@@ -26,7 +27,7 @@ use crate::observability::journal::Journal;
 use crate::peer::shared::PeerShared;
 use crate::shared::connection::handle::ConnectionHandle;
 use crate::shared::history::StorageContext;
-use crate::shared::incidents::{Caller, QueryService, has_all_permissions, reads_everything};
+use crate::shared::incidents::{Caller, QueryService, has_all_permissions, identity_text, reads_everything};
 use crate::shared::server_state::ServerState;
 use oxkeeper_machine::sync::{Arc, Mutex, RwLockReadGuard, Weak};
 use oxkeeper_replica::output::Mode;
@@ -121,8 +122,10 @@ impl Service {
     pub fn run(&self, caller: &Caller, name: &str, query: &str) -> Result {
         self.check(caller, name, query)?;
         let mut parameters = Parameters::new(query);
-        if name == "kill_session" {
-            return self.kill_session(caller, parameters);
+        match name {
+            "kill_session" => return self.kill_session(caller, parameters),
+            "limit" => return self.limit(caller, query),
+            _ => {}
         }
         let mut notes = Notes::default();
         if !self.has_leader() && !works_without_quorum(name) {
@@ -135,6 +138,7 @@ impl Service {
             "session" => Service::session,
             "owner" => Service::owner,
             "events" => Service::events,
+            "limits" => Service::limits,
             "status" => Service::status,
             "changes" => Service::changes,
             "export_before" => Service::export_before,
@@ -149,16 +153,27 @@ impl Service {
         Ok(notes.attach(fields))
     }
 
-    /// Whether the caller may run this command. It does not block, and it audits a refused `kill-session`.
+    /// Whether the caller may run this command. It does not block, and it audits a refused change.
     pub fn check(&self, caller: &Caller, name: &str, query: &str) -> Result<()> {
         if !self.is_enabled() {
             return Err(Error(ErrorKind::Unavailable, "disabled by incidentCommands=false".into()));
         }
-        self.authorise(caller, name).inspect_err(|_| {
-            if name == "kill_session" {
-                self.audit_kill(caller, Parameters::new(query).session().ok(), false);
-            }
-        })
+        self.authorise(caller, name).inspect_err(|_| self.audit_refusal(caller, name, query))
+    }
+
+    pub fn audit_refusal(&self, caller: &Caller, name: &str, query: &str) {
+        match name {
+            "kill_session" => self.audit_kill(caller, Parameters::new(query).session().ok(), false),
+            "limit" => self.audit_limit(caller, query, false),
+            _ => {}
+        }
+    }
+
+    /// Such as `10.0.3.7 as digest:ops`.
+    fn caller_text(&self, caller: &Caller) -> String {
+        let address = caller.ids.iter().find(|id| id.scheme == "ip").map_or("an unknown address", |id| &id.id);
+        let identity = identity_text(&self.server().options.auth, &caller.ids).map(|text| format!(" as {text}"));
+        format!("{address}{}", identity.unwrap_or_default())
     }
 
     fn authorise(&self, caller: &Caller, name: &str) -> Result<()> {
@@ -252,6 +267,11 @@ impl Service {
     }
 }
 
+/// The commands that change something.
+pub(crate) fn is_change(name: &str) -> bool {
+    matches!(name, "kill_session" | "limit")
+}
+
 /// The commands that explain a lost quorum. They accept the ACL of `/` in the member's own files.
 pub(crate) fn works_without_quorum(name: &str) -> bool {
     matches!(name, "events" | "status")
@@ -282,5 +302,6 @@ impl QueryService for Service {
 
     fn on_serving(&self) {
         self.record_first_baseline();
+        self.synchronise_limits();
     }
 }

@@ -1,4 +1,4 @@
-//! The `journal` thread: stores the journal, notices pauses of the process and mass expiries, and samples subtree sizes.
+//! The `journal` thread: stores the journal, notices pauses of the process and mass expiries, samples subtree sizes, and ends limits.
 
 use super::Service;
 use crate::observability::journal::{Event, Kind};
@@ -17,6 +17,8 @@ const PAUSE_MIN: Duration = Duration::from_secs(1);
 /// An expiry is an event if this many sessions expire within the period.
 const EXPIRIES_MIN: usize = 10;
 const EXPIRY_PERIOD: Duration = Duration::from_secs(5);
+/// While there are limits, the members compare them this often.
+const LIMITS_INTERVAL: Duration = Duration::from_secs(5);
 
 impl Service {
     /// Enables the commands. Call it before the core starts.
@@ -47,6 +49,7 @@ impl Service {
 
     fn record(&self) {
         let mut expiries: Option<(Instant, usize)> = None;
+        let mut limits_compared = Instant::now();
         loop {
             let before = Instant::now();
             if !self.reporter.core.supervisor.sleep(INTERVAL) {
@@ -70,6 +73,11 @@ impl Service {
             }
             self.record_due_baseline();
             self.drop_abandoned_scans();
+            self.update_limits(Vec::new());
+            if limits_compared.elapsed() >= LIMITS_INTERVAL && !self.limit_entries().is_empty() {
+                limits_compared = Instant::now();
+                self.synchronise_limits();
+            }
             self.store_journal();
         }
     }

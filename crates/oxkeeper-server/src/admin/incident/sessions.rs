@@ -5,7 +5,7 @@ use super::parameters::Parameters;
 use super::{Error, ErrorKind, Notes, Result, SLICE_ITEMS, Service};
 use crate::observability::audit_log::{AdminOperation, AdminRequest};
 use crate::observability::journal::Kind;
-use crate::shared::incidents::{Caller, address_text, identity_text};
+use crate::shared::incidents::{Caller, address_text};
 use crate::util::clock::Clock;
 use crate::util::lock::lock;
 use oxkeeper_incident::records::ClientRecord;
@@ -301,11 +301,9 @@ impl Service {
                 self.kill_until(id, KILL_TIMEOUT, || !self.state().tree.sessions().contains(id) && self.has_leader())
             }
         };
-        let address = caller.ids.iter().find(|id| id.scheme == "ip").map_or("an unknown address", |id| &id.id);
-        let identity = identity_text(&self.server().options.auth, &caller.ids).map(|text| format!(" as {text}"));
         let (verb, victim) =
             (if is_gone { "ended" } else { "tried to end" }, session.address().unwrap_or("an unknown address"));
-        let text = format!("{address}{} {verb} session {id} of {victim}", identity.unwrap_or_default());
+        let text = format!("{} {verb} session {id} of {victim}", self.caller_text(caller));
         tracing::warn!("kill-session: {}", text.escape_debug());
         self.journal().note(Kind::KillSession, text);
         if !is_gone {

@@ -4,7 +4,6 @@ use crate::admin::incident::{Error, ErrorKind, works_without_quorum};
 use crate::http::App;
 use crate::http::auth::{self, Guarded};
 use crate::http::response::{Failure, success};
-use crate::observability::audit_log::AdminOperation;
 use crate::shared::incidents::Caller;
 use axum::extract::Request;
 use axum::http::StatusCode;
@@ -21,11 +20,12 @@ pub(super) async fn run(app: &Arc<App>, name: &'static str, request: Request) ->
         true => auth::authorise_without_leader(app, &request, &command).await,
         false => auth::authorise(app, &request, &command).await,
     };
-    if access.result.is_err() && name == "kill_session" {
-        access.audit(app, AdminOperation::KillSession { target: None }, false);
+    let query = request.uri.query().unwrap_or_default();
+    if access.result.is_err() {
+        app.backend.incidents.audit_refusal(&Caller { session: None, ids: access.ids[..].into() }, name, query);
     }
     access.result?;
-    let mut fields = call(app, &access.ids, name, request.uri.query().unwrap_or_default()).await?;
+    let mut fields = call(app, &access.ids, name, query).await?;
     // If the client disconnects, the polling ends, and with it the scan.
     while let Some(scan) = fields["scan"].as_str() {
         fields = call(app, &access.ids, name, &format!("scan={scan}")).await?;

@@ -9,7 +9,7 @@ mod shed;
 
 use super::response::{Failure, success};
 use super::{App, backup};
-use Action::{Always, Incident, KillSession, MoveLeader, Resolve, Restore, Serving, Shed, Snapshot};
+use Action::{Always, Incident, IncidentChange, MoveLeader, Resolve, Restore, Serving, Shed, Snapshot};
 use axum::extract::Request;
 use axum::http::{Method, StatusCode, Uri, header};
 use axum::response::{Html, IntoResponse, Response};
@@ -31,7 +31,7 @@ enum Action {
     Resolve,
     MoveLeader,
     Incident,
-    KillSession,
+    IncidentChange,
 }
 
 /// Sorted by the primary name, which comes first.
@@ -48,9 +48,11 @@ const COMMANDS: &[(&[&str], Action)] = &[
     (&["hash"], Serving(server::hash)),
     (&["initial_configuration", "icfg"], Serving(server::initial_configuration)),
     (&["is_read_only", "isro"], Serving(server::is_read_only)),
-    (&["kill_session", "kill-session"], KillSession),
+    (&["kill_session", "kill-session"], IncidentChange),
     (&["last_snapshot", "lsnp"], Serving(server::last_snapshot)),
     (&["leader", "lead"], Serving(ensemble::leader)),
+    (&["limit"], IncidentChange),
+    (&["limits"], Incident),
     (&["monitor", "mntr"], Always(server::monitor)),
     (&["move_leader", "move-leader"], MoveLeader),
     (&["observer_connection_stat_reset", "orst"], Serving(ensemble::reset_observers)),
@@ -84,8 +86,9 @@ pub(super) fn index(base: &str, method: &Method) -> Response {
         return wrong_method("", "GET");
     }
     let base = base.replace('&', "&amp;").replace('"', "&quot;");
-    let listed =
-        COMMANDS.iter().filter(|(_, action)| !matches!(action, Resolve | MoveLeader | Shed | Incident | KillSession));
+    let listed = COMMANDS
+        .iter()
+        .filter(|(_, action)| !matches!(action, Resolve | MoveLeader | Shed | Incident | IncidentChange));
     let links = listed.map(|(names, _)| format!("<a href=\"{base}/{0}\">{0}</a>\n<br/>\n", names[0]));
     Html(links.collect::<String>()).into_response()
 }
@@ -95,10 +98,10 @@ pub(super) async fn run(app: &Arc<App>, name: &str, request: Request) -> Respons
         return Failure::in_body(format!("Unknown command: {name}")).response(name);
     };
     match (action, request.method()) {
-        (Restore | Resolve | MoveLeader | Shed | KillSession, &Method::POST)
+        (Restore | Resolve | MoveLeader | Shed | IncidentChange, &Method::POST)
         | (Snapshot | Incident, &Method::GET)
         | (Always(_) | Serving(_), &Method::GET | &Method::HEAD) => {}
-        (Restore | Resolve | MoveLeader | Shed | KillSession, _) => return wrong_method(name, "POST"),
+        (Restore | Resolve | MoveLeader | Shed | IncidentChange, _) => return wrong_method(name, "POST"),
         _ => return wrong_method(name, "GET"),
     }
     let result = match action {
@@ -115,7 +118,7 @@ pub(super) async fn run(app: &Arc<App>, name: &str, request: Request) -> Respons
             Ok(app.on_worker(respond).await)
         }
         MoveLeader => move_leader::run(app, request).await,
-        Incident | KillSession => incident::run(app, names[0], request).await,
+        Incident | IncidentChange => incident::run(app, names[0], request).await,
         Shed => shed::run(app, request).await,
         Snapshot => backup::snapshot(app, request).await,
         Resolve => backup::resolve(app, request).await,

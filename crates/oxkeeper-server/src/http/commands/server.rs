@@ -33,12 +33,14 @@ pub fn initial_configuration(app: &App, _: &Uri) -> Fields {
 }
 
 pub fn environment(app: &App, _: &Uri) -> Fields {
-    Ok(four_letter::environment(&app.backend.info).into_iter().collect())
+    Ok(four_letter::environment(&app.backend.reporter, &app.backend.info).into_iter().collect())
 }
 
 pub fn system_properties(app: &App, _: &Uri) -> Fields {
     let is_property = |key: &str| !matches!(key, "host.name" | "zookeeper.version") && !key.starts_with("os.memory");
-    let built_in = four_letter::environment(&app.backend.info).into_iter().filter(|(key, _)| is_property(key));
+    let built_in = four_letter::environment(&app.backend.reporter, &app.backend.info)
+        .into_iter()
+        .filter(|(key, _)| is_property(key));
     Ok(built_in.chain(app.options.system_properties.iter().map(|(key, value)| (key.as_str(), value.clone()))).collect())
 }
 

@@ -26,6 +26,7 @@ const FILES: &[(&str, &str)] = embed![
     "health.js",
     "incident.js",
     "index.html",
+    "limits.js",
     "login.js",
     "logo.svg",
     "main.js",

@@ -2,6 +2,7 @@
 
 use super::sender::Sender;
 use crate::observability::traffic::Client;
+use crate::shared::memory::Buffered;
 use crate::shared::state::{Lent, Outbox};
 use oxkeeper_machine::sync::atomic::{AtomicBool, AtomicI32, AtomicI64, AtomicU32, AtomicU64, Ordering::Relaxed};
 use oxkeeper_machine::sync::{Arc, Mutex};
@@ -33,6 +34,7 @@ pub struct ConnectionHandle {
     pub(crate) local_port: Option<u16>,
     /// `None` before the handshake, and with `incidentCommands=false`.
     pub(crate) client: Mutex<Option<Arc<Client>>>,
+    pub(crate) buffered: Buffered,
     pub outbox: Outbox<Notice>,
     pub sender: Lent<Sender>,
     pub figures: ConnectionStats,
@@ -47,6 +49,7 @@ impl ConnectionHandle {
             peer,
             local_port: None,
             client: Mutex::default(),
+            buffered: Buffered::default(),
             outbox: Outbox::default(),
             sender: Lent::default(),
             figures: ConnectionStats::new(now),

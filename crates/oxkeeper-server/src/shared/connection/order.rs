@@ -78,6 +78,10 @@ impl Order {
     pub fn outstanding(&self) -> usize {
         self.in_core.len()
     }
+    /// Their total size.
+    pub(crate) fn bytes(&self) -> usize {
+        self.bytes
+    }
     /// Removes all requests, when the connection closes.
     pub fn abandon(&mut self) -> impl Iterator<Item = InCore> {
         std::mem::take(self).in_core.into_iter().map(|(request, _)| request)

@@ -58,6 +58,11 @@ impl Sender {
     pub fn waiting(&self) -> usize {
         self.unsent_bytes
     }
+    /// The memory of the unsent bytes. A large buffer is kept whole until its last byte is sent.
+    #[inline]
+    pub(crate) fn memory(&self) -> usize {
+        if self.unsent_bytes == 0 { 0 } else { self.unsent.iter().map(Vec::capacity).sum() }
+    }
     /// Whether there is unsent output for which no event will come.
     pub(crate) fn can_send_more(&self) -> bool {
         self.unsent_bytes > 0 && !self.is_blocked

@@ -1,0 +1,92 @@
+//! The memory of the watches, and the limits on new ones.
+
+use super::table::WatchTable;
+use oxkeeper_types::{ConnId, ErrorCode};
+
+/// A connection's entry in a path's list, and the path's in the connection's set.
+const WATCH_BYTES: usize = 24;
+/// A path's entries in tables that may just have doubled.
+const PATH_BYTES: usize = 96;
+/// The string of all paths doubles too, and is copied meanwhile.
+const TEXT_FACTOR: usize = 3;
+
+/// No limit by default.
+#[derive(Clone, Copy, Debug, Default)]
+#[non_exhaustive]
+pub struct WatchLimits {
+    /// Of [`WatchTable::memory`].
+    pub bytes_max: Option<u64>,
+    /// `maxSessionWatches`: the paths that one connection may watch.
+    pub paths_max: Option<usize>,
+}
+
+fn cost(paths: usize, text_bytes: usize) -> u64 {
+    (paths * (WATCH_BYTES + PATH_BYTES) + text_bytes * TEXT_FACTOR) as u64
+}
+
+impl WatchTable {
+    /// An estimate in bytes, in constant time.
+    pub fn memory(&self) -> u64 {
+        (self.count() * WATCH_BYTES + self.paths.len() * PATH_BYTES + self.paths.text_bytes() * TEXT_FACTOR) as u64
+    }
+
+    pub fn limits_mut(&mut self) -> &mut WatchLimits {
+        &mut self.limits
+    }
+
+    fn room(&self) -> u64 {
+        self.limits.bytes_max.map_or(u64::MAX, |max| max.saturating_sub(self.memory()))
+    }
+
+    /// Whether the connection may watch `path`. It may hold only as much memory as is still free, so that one that leaks
+    /// watches leaves room for the others.
+    pub(crate) fn admit(&self, conn: ConnId, path: &str) -> Result<(), ErrorCode> {
+        let paths = self.watched_path_count(conn) + 1;
+        let code = match () {
+            () if self.limits.paths_max.is_some_and(|max| paths > max) => ErrorCode::QuotaExceeded,
+            () if cost(paths, paths * path.len()) > self.room() => ErrorCode::NotReadOnly,
+            () => return Ok(()),
+        };
+        if self.find(conn, path).is_some() { Ok(()) } else { Err(code) }
+    }
+
+    /// The same for watches that a client had before it reconnected, which only a lack of memory refuses.
+    pub(crate) fn admit_restored(&self, paths: usize, text_bytes: usize) -> Result<(), ErrorCode> {
+        if cost(paths, text_bytes) > self.room() { Err(ErrorCode::NotReadOnly) } else { Ok(()) }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::watch::WatchKind;
+    use oxkeeper_types::SessionId;
+
+    /// Returns how many watches were admitted, and the error that followed.
+    fn fill(table: &mut WatchTable, conn: u64) -> (usize, ErrorCode) {
+        table.open(ConnId(conn), SessionId(conn as i64), [].into());
+        let mut add = |path: &str| {
+            table.admit(ConnId(conn), path).map(|()| assert!(table.add(ConnId(conn), path, WatchKind::Data)))
+        };
+        (0..100_000).find_map(|n| Some((n, add(&format!("/{conn}/{n:06}")).err()?))).unwrap()
+    }
+
+    #[test]
+    fn each_leaking_connection_takes_half_of_what_is_left() {
+        let mut table = WatchTable::new();
+        table.limits_mut().bytes_max = Some(1 << 20);
+        let [(first, code), (second, _)] = [1, 2].map(|conn| fill(&mut table, conn));
+        assert_eq!((code, first / second, (table.memory() * 100) >> 20), (ErrorCode::NotReadOnly, 2, 74));
+        assert_eq!(table.admit(ConnId(1), "/1/000000"), Ok(()), "it already watches this path");
+        assert!(table.admit_restored(10, 100).is_ok() && table.admit_restored(first, 0).is_err());
+        [1, 2].into_iter().for_each(|conn| table.close(ConnId(conn)));
+        assert_eq!(table.memory(), 0);
+    }
+
+    #[test]
+    fn the_limit_of_a_session_counts_its_own_paths() {
+        let mut table = WatchTable::new();
+        table.limits_mut().paths_max = Some(3);
+        assert_eq!([1, 2].map(|conn| fill(&mut table, conn)), [(3, ErrorCode::QuotaExceeded); 2]);
+    }
+}

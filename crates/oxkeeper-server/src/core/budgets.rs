@@ -1,0 +1,89 @@
+//! Keeps the memory accounts current, passes the tree's budget to the replica, and reports shortages to the operator.
+
+use crate::observability::journal::{Journal, Kind};
+use crate::shared::memory::MemoryState;
+use oxkeeper_replica::WatchTable;
+use oxkeeper_replica::space::Shortage;
+use oxkeeper_tree::Tree;
+use oxkeeper_types::Millis;
+
+/// Watches change without the core, so it also measures between writes.
+const INTERVAL: Millis = Millis(100);
+/// At the memory limit each delete ends the refusals. That is logged only once they have stayed away for this long.
+const MEMORY_QUIET: Millis = Millis(10_000);
+
+#[derive(Default)]
+pub(super) struct Budgets {
+    next_measurement: Millis,
+    /// What the replica knows.
+    tree_budget: Option<u64>,
+    has_warned: bool,
+    logged: Shortage,
+    last_refusal: Millis,
+}
+
+impl Budgets {
+    pub fn is_due(&self, now: Millis) -> bool {
+        now >= self.next_measurement
+    }
+
+    pub fn measure(&mut self, memory: &MemoryState, tree: &Tree, watches: &mut WatchTable, now: Millis) {
+        self.next_measurement = now + INTERVAL;
+        memory.publish(tree.memory(), watches.memory());
+        watches.limits_mut().bytes_max = memory.watches_max();
+    }
+
+    /// The tree's budget, if it has changed.
+    pub fn take_change(&mut self, memory: &MemoryState) -> Option<u64> {
+        let budget = memory.tree_budget();
+        budget.filter(|_| std::mem::replace(&mut self.tree_budget, budget) != budget)
+    }
+
+    pub fn warn_if_low(&mut self, memory: &MemoryState, journal: &Journal) {
+        let Some(limit) = memory.limit() else { return };
+        let threshold = if self.has_warned { limit.warning() / 8 * 7 } else { limit.warning() };
+        let was_low = std::mem::replace(&mut self.has_warned, memory.used() >= threshold);
+        if self.has_warned && !was_low {
+            let [tree, watches, connections] = memory.uses().map(|(_, bytes)| bytes >> 20);
+            let text = format!(
+                "memory is running low: of a budget of {} MiB, the tree and its copy need {tree} MiB, watches {watches} MiB \
+                 and connections {connections} MiB. Delete nodes, or raise the limit of {} MiB set by {}",
+                limit.budget() >> 20,
+                limit.bytes >> 20,
+                limit.source
+            );
+            tracing::warn!("{text}");
+            journal.note(Kind::MemoryLow, text);
+        }
+    }
+
+    #[inline]
+    pub fn log_refusals(&mut self, shortage: Shortage, journal: &Journal, now: Millis) {
+        if shortage != Shortage::None {
+            self.last_refusal = now;
+        }
+        let may_return = shortage < self.logged && self.logged == Shortage::Memory;
+        if shortage == self.logged || may_return && now - self.last_refusal < MEMORY_QUIET {
+            return;
+        }
+        let kind = if shortage == Shortage::None { self.logged } else { shortage };
+        let text = match shortage {
+            Shortage::None => "no longer refusing creates and updates",
+            Shortage::Memory => {
+                "refusing creates and larger values with NotReadOnly (-119), because the memory budget is used up on the \
+                 leader or too many members. Reads, deletes, other updates and sessions continue"
+            }
+            _ => {
+                "refusing creates and updates with NotReadOnly (-119), because the disk is full on too many members. Reads, \
+                 deletes and sessions continue"
+            }
+        };
+        if shortage == Shortage::None {
+            tracing::info!("{text}")
+        } else {
+            tracing::error!("{text}")
+        }
+        self.logged = shortage;
+        journal.note(if kind == Shortage::Memory { Kind::MemoryFull } else { Kind::DiskFull }, text);
+    }
+}

@@ -1,0 +1,228 @@
+//! Divides the memory limit among its uses, and counts them. `docs/guide/disk-space.md` lists the shares.
+
+use oxkeeper_machine::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering::Relaxed};
+use oxkeeper_tree::Memory;
+use std::sync::OnceLock;
+
+/// The program, its stacks and its fixed buffers.
+const BASE_BYTES: u64 = 8 << 20;
+/// An idle connection, with its socket in the kernel.
+const CONNECTION_BYTES: u64 = 4 << 10;
+const TLS_CONNECTION_BYTES: u64 = 32 << 10;
+
+/// The memory that a server stays within.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub struct MemoryLimit {
+    pub bytes: u64,
+    /// Where it comes from, such as `the cgroup`.
+    pub source: &'static str,
+}
+
+impl MemoryLimit {
+    /// For [the tree](Memory::needed), watches and connections. Beyond it the tree does not grow.
+    pub fn budget(&self) -> u64 {
+        self.bytes.saturating_sub(BASE_BYTES) / 20 * 17
+    }
+
+    /// The share of the budget from which the server warns.
+    pub fn warning(&self) -> u64 {
+        self.budget() / 5 * 4
+    }
+
+    /// What watches may take beyond the budget, so that a full server still serves locks and caches. Connections get twice that.
+    fn grace(&self) -> u64 {
+        self.bytes / 32
+    }
+
+    /// For the writes that this server's clients have in flight. Each is held several times, and by every member.
+    fn window(&self) -> usize {
+        self.share(256)
+    }
+
+    pub(crate) fn history(&self) -> usize {
+        self.share(64)
+    }
+
+    pub(crate) fn backlog(&self) -> usize {
+        self.share(32)
+    }
+
+    fn share(&self, divisor: u64) -> usize {
+        usize::try_from(self.bytes / divisor).unwrap_or(usize::MAX)
+    }
+}
+
+/// How busy the window for writes in flight is.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Window {
+    Open,
+    /// Each connection may have one write in flight.
+    Busy,
+    /// Large writes wait.
+    Full,
+}
+
+#[derive(Debug)]
+struct Settings {
+    limit: MemoryLimit,
+    connection_bytes: u64,
+    /// So that the largest request is served even if the tree is above the limit.
+    buffers_min: u64,
+}
+
+/// Accounted bytes. The core publishes those of the tree and the watches. Without a limit, it allows everything.
+#[derive(Debug, Default)]
+pub(crate) struct MemoryState {
+    settings: OnceLock<Settings>,
+    live: AtomicU64,
+    needed: AtomicU64,
+    saved: AtomicU64,
+    watches: AtomicU64,
+    pub connections: AtomicUsize,
+    /// The sum of all [`Buffered`].
+    buffers: AtomicUsize,
+    pub in_flight: AtomicUsize,
+}
+
+impl MemoryState {
+    pub fn set_limit(&self, limit: MemoryLimit, has_tls: bool, frame_bytes_max: usize) {
+        let connection_bytes = if has_tls { TLS_CONNECTION_BYTES } else { CONNECTION_BYTES };
+        let buffers_min = limit.grace().max(4 * frame_bytes_max as u64);
+        self.settings.get_or_init(|| Settings { limit, connection_bytes, buffers_min });
+    }
+
+    #[inline]
+    pub fn limit(&self) -> Option<MemoryLimit> {
+        self.settings.get().map(|settings| settings.limit)
+    }
+
+    pub fn publish(&self, tree: Memory, watches: u64) {
+        self.live.store(tree.live, Relaxed);
+        self.needed.store(tree.needed(), Relaxed);
+        self.saved.store(tree.saved, Relaxed);
+        self.watches.store(watches, Relaxed);
+    }
+
+    fn connection_bytes(&self) -> u64 {
+        let each = self.settings.get().map_or(CONNECTION_BYTES, |settings| settings.connection_bytes);
+        self.connections.load(Relaxed) as u64 * each
+    }
+
+    /// What counts against [`MemoryLimit::budget`], by use.
+    pub fn uses(&self) -> [(&'static str, u64); 3] {
+        let (tree, watches) = (self.needed.load(Relaxed), self.watches.load(Relaxed));
+        [("tree", tree), ("watches", watches), ("connections", self.connection_bytes())]
+    }
+
+    pub fn used(&self) -> u64 {
+        self.uses().iter().map(|(_, bytes)| bytes).sum()
+    }
+
+    pub fn buffers(&self) -> u64 {
+        self.buffers.load(Relaxed) as u64
+    }
+
+    /// What the others leave to the tree.
+    pub fn tree_budget(&self) -> Option<u64> {
+        Some(self.limit()?.budget().saturating_sub(self.watches.load(Relaxed) + self.connection_bytes()))
+    }
+
+    /// What the others leave to the watches. A tree that has outgrown the budget does not take their grace.
+    pub fn watches_max(&self) -> Option<u64> {
+        let limit = self.limit()?;
+        Some(limit.budget().saturating_sub(self.needed.load(Relaxed) + self.connection_bytes()) + limit.grace())
+    }
+
+    pub fn admits_connection(&self) -> bool {
+        self.limit().is_none_or(|limit| {
+            let left = limit.budget().saturating_sub(self.needed.load(Relaxed)) + 2 * limit.grace();
+            self.watches.load(Relaxed) + self.connection_bytes() < left
+        })
+    }
+
+    /// Half of what is free, because buffers double when they grow. It includes the room for a second tree while that is unused.
+    pub fn buffers_max(&self) -> u64 {
+        self.half_of_rest(self.used().saturating_sub(self.live.load(Relaxed)) + self.saved.load(Relaxed))
+    }
+
+    /// What may be queued for a learner. One that is receiving a snapshot will hold it together with two trees.
+    pub fn lag_max(&self, is_sending_snapshot: bool) -> u64 {
+        if is_sending_snapshot { self.half_of_rest(self.used()) } else { self.buffers_max() }
+    }
+
+    /// Whether several snapshots in progress have saved more nodes than there is room for.
+    pub fn has_saved_too_much(&self) -> bool {
+        self.saved.load(Relaxed).saturating_sub(self.live.load(Relaxed)) / 2 > self.half_of_rest(self.used())
+    }
+
+    fn half_of_rest(&self, taken: u64) -> u64 {
+        let rest = |of: &Settings| (of.limit.bytes.saturating_sub(BASE_BYTES + taken) / 2).max(of.buffers_min);
+        self.settings.get().map_or(u64::MAX, rest)
+    }
+
+    /// Whether the connections' buffers exceed this fraction of their limit.
+    #[inline]
+    pub fn are_buffers_above(&self, divisor: u64) -> bool {
+        self.buffers() > 0 && self.buffers() > self.buffers_max() / divisor
+    }
+
+    #[inline]
+    pub fn window(&self) -> Window {
+        match (self.in_flight.load(Relaxed), self.limit().map_or(usize::MAX, |limit| limit.window())) {
+            (bytes, window) if bytes <= window => Window::Open,
+            (bytes, window) if bytes / 2 <= window => Window::Busy,
+            _ => Window::Full,
+        }
+    }
+}
+
+/// The memory that one connection holds beyond an idle one's.
+#[derive(Debug, Default)]
+pub(crate) struct Buffered {
+    /// Input, unsent output and identities, which the I/O thread sets.
+    own: AtomicUsize,
+    /// Set under the outbox's lock.
+    outbox: AtomicUsize,
+    /// Since when it has held any, in microseconds.
+    since: AtomicU64,
+    pub is_evicted: AtomicBool,
+}
+
+impl Buffered {
+    pub fn bytes(&self) -> usize {
+        self.own.load(Relaxed) + self.outbox.load(Relaxed)
+    }
+
+    /// Large buffers that have been held for long go first.
+    pub fn weight(&self, now: u64) -> u128 {
+        self.bytes() as u128 * u128::from(now.saturating_sub(self.since.load(Relaxed)) + 1)
+    }
+
+    pub fn has_outbox(&self) -> bool {
+        self.outbox.load(Relaxed) > 0
+    }
+
+    /// Returns whether it has grown.
+    #[inline]
+    pub fn set_own(&self, memory: &MemoryState, bytes: usize, now: impl FnOnce() -> u64) -> bool {
+        self.set(&self.own, memory, bytes, now)
+    }
+
+    pub fn set_outbox(&self, memory: &MemoryState, bytes: usize, now: impl FnOnce() -> u64) -> bool {
+        self.set(&self.outbox, memory, bytes, now)
+    }
+
+    #[inline]
+    fn set(&self, part: &AtomicUsize, memory: &MemoryState, bytes: usize, now: impl FnOnce() -> u64) -> bool {
+        let before = part.load(Relaxed);
+        if before != bytes {
+            if self.bytes() == 0 {
+                self.since.store(now(), Relaxed);
+            }
+            part.store(bytes, Relaxed);
+            memory.buffers.fetch_add(bytes.wrapping_sub(before), Relaxed);
+        }
+        bytes > before
+    }
+}

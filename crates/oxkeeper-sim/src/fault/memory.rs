@@ -1,0 +1,72 @@
+//! Memory budgets that the workload's tree outgrows for part of a run.
+//!
+//! The rule `Memory`: a leader proposes no create while its tree is at the ceiling of its budget, and a standalone server
+//! none at the budget itself. `FullDisk` checks what is refused, and `Liveness` that writes resume.
+
+use crate::mutants::Mutant;
+use crate::random::Random;
+use crate::swarm::RunOptions;
+use crate::workload::Locks;
+use oxkeeper_proto::txn::{Txn, TxnEntry};
+use oxkeeper_replica::Mode;
+use oxkeeper_replica::space::memory_ceiling;
+use oxkeeper_tree::Tree;
+use oxkeeper_types::persist::Persist;
+use std::ops::Range;
+
+/// The lock workload does not retry refused writes.
+pub(crate) fn is_limited(options: &RunOptions) -> bool {
+    let is_drawn = match options.planted {
+        None => options.wide && Random::new(options.seed, "memory limits").chance(25),
+        Some(bug) => bug == Mutant::MemoryBudgetIgnored,
+    };
+    is_drawn && options.locks == Locks::None
+}
+
+/// One process's budget.
+pub(crate) struct Budget {
+    /// In microseconds. It ends before the faults do.
+    period: Range<u64>,
+    /// What the tree may grow by once the period has begun.
+    growth: u64,
+    bytes: Option<u64>,
+    is_ignored: bool,
+}
+
+impl Budget {
+    /// `None` if this machine has no limit.
+    pub fn of(options: &RunOptions, machine: usize) -> Option<Budget> {
+        let (r, span) = (&mut Random::new(options.seed, "memory budgets"), options.duration_ms * 1000);
+        let machines = if r.chance(50) { u64::MAX } else { r.draw() };
+        let (start, growth) = (r.between(span / 20, span / 2), r.below(2000));
+        let (period, is_ignored) = (start..start + r.between(span / 20, span / 4), options.planted.is_some());
+        (is_limited(options) && (machines >> machine) & 1 == 1).then_some(Budget {
+            period,
+            growth,
+            bytes: None,
+            is_ignored,
+        })
+    }
+
+    /// The new budget, if the replica must learn of one.
+    pub fn advance(&mut self, now: u64, tree: &Tree) -> Option<Option<u64>> {
+        let bytes = self.period.contains(&now).then(|| self.bytes.unwrap_or(tree.memory().needed() + self.growth));
+        (std::mem::replace(&mut self.bytes, bytes) != bytes && !self.is_ignored).then_some(bytes)
+    }
+
+    /// Checks the disk requests of one step.
+    pub fn check(&self, tree: &Tree, requests: &[Persist], mode: impl FnOnce() -> Mode) -> Result<(), String> {
+        let Some(budget) = self.bytes.filter(|_| !requests.is_empty()) else { return Ok(()) };
+        let creates = |request: &Persist| {
+            let Persist::Append { txn, .. } = request else { return false };
+            TxnEntry::read(txn).is_ok_and(|entry| matches!(entry.txn, Txn::Create { .. }))
+        };
+        let needed = tree.memory().needed();
+        match (needed >= budget && requests.iter().any(creates)).then(mode) {
+            Some(mode) if mode == Mode::Standalone || mode == Mode::Leader && needed >= memory_ceiling(budget) => {
+                Err(format!("proposes a create although its tree needs {needed} bytes of a budget of {budget}"))
+            }
+            _ => Ok(()),
+        }
+    }
+}

@@ -1,0 +1,105 @@
+//! Estimates the memory that the tree takes, in constant time and including the allocator's rounding.
+
+use crate::content::{Content, Modified};
+use crate::node::{Extension, Record};
+use crate::slab::Slab;
+use crate::tree::Tree;
+use oxkeeper_types::Acl;
+
+/// A node's slot, and its entry in an index that is half full.
+const SLOT_BYTES: usize = Slab::<Record>::SLOT_BYTES + 16;
+/// The mean of a slot and a pre-image, so that twice [`Memory::live`] covers a tree whose every node is saved.
+const NODE_BYTES: usize = (SLOT_BYTES + PRE_IMAGE_BYTES) / 2;
+/// A pre-image and its entry in the image's table.
+pub(crate) const PRE_IMAGE_BYTES: usize = 112;
+/// The session table's entry, and those of the expiry buckets.
+const SESSION_BYTES: usize = 128;
+
+/// The memory of a tree, in bytes.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+#[non_exhaustive]
+pub struct Memory {
+    /// Nodes, ACLs and sessions: what a copy of the tree would take.
+    pub live: u64,
+    /// The slots of deleted nodes, which only new nodes can reuse.
+    pub vacant: u64,
+    /// The old states of nodes that have changed since a snapshot in progress began.
+    pub saved: u64,
+}
+
+impl Memory {
+    /// With room for a second copy, which receiving a snapshot needs, and writing one while every node changes.
+    pub fn needed(&self) -> u64 {
+        2 * self.live + self.vacant
+    }
+}
+
+/// The block that mimalloc or jemalloc uses for `bytes`: four sizes for each power of two.
+fn block_bytes(bytes: usize) -> usize {
+    bytes.next_multiple_of((bytes.next_power_of_two() / 8).clamp(16, 64 << 10))
+}
+
+/// Always includes [`Modified`], so that rewriting a node with as many bytes changes nothing.
+pub(crate) fn content_bytes(content: &Content) -> usize {
+    block_bytes(content.name().len() + size_of::<Modified>() + content.data_len())
+}
+
+pub(crate) fn acl_bytes(acl: &[Acl]) -> usize {
+    const CACHE_ENTRY_BYTES: usize = 96;
+    let texts = acl.iter().map(|entry| block_bytes(entry.id.scheme.len()) + block_bytes(entry.id.id.len()));
+    CACHE_ENTRY_BYTES + block_bytes(size_of_val(acl)) + texts.sum::<usize>()
+}
+
+impl Tree {
+    pub fn memory(&self) -> Memory {
+        let (nodes, extensions) = (self.nodes.len(), self.extensions.len());
+        let extension_bytes = Slab::<Extension>::SLOT_BYTES;
+        let slots = nodes * NODE_BYTES + extensions * extension_bytes + self.sessions.len() * SESSION_BYTES;
+        let vacant = (self.nodes.slots() as usize - nodes) * SLOT_BYTES
+            + (self.extensions.slots() as usize - extensions) * extension_bytes;
+        Memory {
+            live: (slots + self.content_bytes + self.acls.bytes()) as u64,
+            vacant: vacant as u64,
+            saved: self.images.iter().map(|image| image.saved_bytes as u64).sum(),
+        }
+    }
+
+    /// Whether giving a node this ACL takes no more memory.
+    pub fn shares_acl(&self, acl: &[Acl]) -> bool {
+        self.acls.contains(acl)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::TreeOptions;
+    use oxkeeper_proto::txn::{Txn, TxnEntry, TxnHeader};
+    use oxkeeper_types::{Id, OpCode, Perms, SessionId, Zxid};
+
+    fn apply(tree: &mut Tree, txn: Txn) {
+        let header = TxnHeader { session: SessionId(1), cxid: 1, zxid: Zxid(tree.last_processed().0 + 1), time: 1 };
+        assert!(!tree.apply_hinted(&TxnEntry { header, txn, digest: None }, &[], &mut Vec::new()).is_refused());
+    }
+
+    #[test]
+    fn data_acls_and_pre_images_count_until_they_are_gone() {
+        let (mut tree, path) = (Tree::new(TreeOptions::default()), "/a".to_owned());
+        let (empty, data) = (tree.memory(), Some(vec![0; 32 << 10].into()));
+        let acl = vec![Acl::new(Perms::READ, Id::new("digest", "x".repeat(100_000)))];
+        let (op, ephemeral, parent_cversion) = (OpCode::Create, false, 1);
+        assert!(!tree.shares_acl(&acl));
+        let create =
+            Txn::Create { op, path: path.clone(), data: data.clone(), acl: acl.clone(), ephemeral, parent_cversion };
+        apply(&mut tree, create);
+        let full = tree.memory();
+        assert!(tree.shares_acl(&acl) && (140_960..160_000).contains(&(full.live - empty.live)), "{full:?}");
+
+        let image = tree.freeze();
+        apply(&mut tree, Txn::SetData { op: OpCode::SetData, path: path.clone(), data, version: 1 });
+        assert_eq!(tree.memory(), Memory { saved: (40 << 10) + PRE_IMAGE_BYTES as u64, ..full });
+        tree.thaw(image);
+        apply(&mut tree, Txn::Delete { op: OpCode::Delete, path });
+        assert_eq!(tree.memory(), Memory { vacant: SLOT_BYTES as u64, ..empty });
+    }
+}
