@@ -64,6 +64,14 @@ groups:
           summary: "{{ $labels.instance }} has no disk space for more data"
           description: Creates and updates fail once a majority is full. Run oxkeeper cleanup, remove other files or grow the volume.
 
+      - alert: OxkeeperMemoryLow
+        expr: sum without (part) (oxkeeper_memory_used_bytes) > 0.8 * (oxkeeper_memory_budget_bytes > 0)
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} uses over 80% of its memory budget"
+          description: Creates fail once a majority has used it up. Delete nodes, or raise the memory limit.
+
       - alert: OxkeeperSnapshotsFailing
         expr: increase(oxkeeper_snapshot_failures_total[1h]) > 0
         labels: {severity: warning}

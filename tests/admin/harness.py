@@ -4,14 +4,17 @@ import base64
 import collections
 import hashlib
 import http.client
+import importlib
 import json
 import os
 import pathlib
+import signal
 import socket
 import struct
 import subprocess
 import sys
 import time
+import traceback
 
 sys.path.append(str(pathlib.Path(__file__).resolve().parents[2] / "bench"))
 import launcher
@@ -22,6 +25,35 @@ OXKEEPER, ZOOKEEPER = [BINARY, "server"], launcher.command("3.9.5")
 TIMEOUT = 90
 ROOT = {"Authorization": "digest root:secret"}
 Scope, free_port = launcher.Scope, launcher.free_port
+
+
+def run_test(name, test):
+    with Scope("admin") as scope:
+        try:
+            test(scope)
+        except Exception as error:  # noqa: BLE001 - any error fails the test
+            print(f"FAIL {name}: {error}", flush=True)
+            traceback.print_tb(error.__traceback__)
+            scope.print_logs()
+            return False
+    print(f"ok {name}", flush=True)
+    return True
+
+
+def run_tests(suite, modules, lacks=lambda module, name: None):
+    """Runs the tests whose names contain a word of the command line, and exits."""
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))
+    results = []
+    for module in modules.split():
+        for function, test in vars(importlib.import_module(f"test_{module}")).items():
+            name = f"{suite} {module}: {function.removeprefix('test_')}"
+            if not function.startswith("test_") or not any(word in name for word in sys.argv[1:] or [""]):
+                continue
+            if missing := lacks(module, name):
+                print(f"skip {name}: needs {missing}")
+            else:
+                results.append(run_test(name, test))
+    sys.exit(0 if all(results) else 1)
 
 
 def wait(what, check):

@@ -74,7 +74,8 @@ test("it is off by default, and read-only once enabled", async () => {
   const [to] = await start();
   for (const method of ["POST", "PUT", "DELETE"])
     assert.match((await expectStatus(403, `${method} node?path=/a`, { to })).error, /read-only/);
-  for (const target of ["PUT acl?path=/a", "DELETE subtree?path=/a", "POST incident/kill_session?id=0x1"])
+  const incidents = ["POST incident/kill_session?id=0x1", "POST incident/limit?target=0x1&block=true&for=1m"];
+  for (const target of ["PUT acl?path=/a", "DELETE subtree?path=/a", ...incidents])
     assert.match((await expectStatus(403, target, { to })).error, /read-only/);
 });
 

@@ -289,6 +289,21 @@ fullTest("a lock shows its holder and waiters, and passes on when the holder's s
   await see("holder", owner(waiter));
 });
 
+test("a session is capped from its page, listed and released", async () => {
+  await page.goto(`/ui/sessions/${client.session}`);
+  await press("Limit");
+  await page.getByLabel("Duration").fill("soon");
+  await press("Set limit", dialog);
+  await see("expected a positive duration", dialog);
+  await inspect("limit-client");
+  await page.getByLabel("Duration").fill("1h");
+  await press("Set limit", dialog);
+  for (const text of [client.session, "100 requests/s"]) await see(text, region("In force"));
+  await inspectLayouts("limits");
+  await press("Remove");
+  await see("No limits");
+});
+
 test("a missing node leads to who deleted it, its data and the command that restores it", async () => {
   await client.create("/scratch/lost", "<b>first</b>");
   await client.set("/scratch/lost", Buffer.of(0, 255));

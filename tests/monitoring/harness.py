@@ -62,6 +62,7 @@ maxSessionTimeout=600000
 maxClientCnxns=0
 snapCount=20
 preAllocSize=16
+memoryLimitInMb=52
 dataLogDir={self.dir}/datalog
 secureClientPortAddress=127.0.0.1
 secureClientPort={self.secure_port}
@@ -102,9 +103,9 @@ class Session:
         _, _, error = struct.unpack_from(">iqi", self.exchange(struct.pack(">ii", 1, opcode) + body))
         assert error == 0, f"operation {opcode} failed with {error}"
 
-    def create_ephemeral(self, path):
+    def create_ephemeral(self, path, data=b"data"):
         open_acl = struct.pack(">ii", 1, 31) + sized(b"world") + sized(b"anyone")
-        self.request(1, sized(path) + sized(b"data") + open_acl + struct.pack(">i", 1))
+        self.request(1, sized(path) + sized(data) + open_acl + struct.pack(">i", 1))
 
     def get(self, path):
         self.request(4, sized(path) + b"\0")

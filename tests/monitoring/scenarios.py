@@ -169,6 +169,14 @@ def full_snapshot_disk(e):
         e.expect(e.traffic, SnapshotsFailing=[e.follower])
 
 
+def growing_tree(e):
+    session = Session(e.leader)
+    for number in range(32):
+        session.create_ephemeral(b"/large-%d" % number, bytes(500_000))
+    e.expect(e.traffic, MemoryLow=e.servers)
+    session.close()
+
+
 def leaked_connections(e):
     pid = e.follower.process.pid
     # The alert must fire while the server still accepts clients.
@@ -274,6 +282,7 @@ SCENARIOS = [
     vanishing_clients,
     full_log_disk,
     full_snapshot_disk,
+    growing_tree,
     leaked_connections,
     expiring_certificate,
     stopped_backup,

@@ -1,0 +1,210 @@
+"""The memory budget: the peak stays below the limit, and the server stays useful."""
+
+import concurrent.futures
+import re
+import resource
+import subprocess
+
+from harness import BINARY, ROOT, Server, digest, ensemble, equal, free_port, jute, start_all, wait
+from load import (
+    MIB,
+    QUOTA_EXCEEDED,
+    REFUSED,
+    Pipeline,
+    by_role,
+    create,
+    delete,
+    get,
+    ignoring_close,
+    in_parallel,
+    multi,
+    put,
+    trio,
+    watch,
+)
+from test_http import PROMETHEUS
+
+LIMIT_MIB = 128
+LIMITED = f"memoryLimitInMb={LIMIT_MIB}\nmaxClientCnxns=0\nforceSync=no\nDigestAuthenticationProvider.superDigest={digest('root')}"
+VALUE = 32 << 10
+NO_NODE = -101
+
+
+def check_peak(*servers, limit=LIMIT_MIB):
+    for server in servers:
+        with open(f"/proc/{server.process.pid}/status") as status:
+            kib = {name: int(size) for name, size in re.findall(r"(\w+):\s+(\d+) kB", status.read())}
+        # The kernel can drop the pages of the program itself.
+        peak = (kib["VmHWM"] - kib["RssFile"]) >> 10
+        print(f"  server {server.myid}: peak {peak} MiB")
+        assert peak < limit, f"server {server.myid} took {peak} MiB"
+
+
+def metric(server, series):
+    return float(re.search(rf"(?m)^{re.escape(series)} (\S+)", server.request("/metrics").body.decode())[1])
+
+
+def events(server):
+    return [row["kind"] for row in server.command("events", ROOT).json["rows"]]
+
+
+def snapshot_while(server, work):
+    with concurrent.futures.ThreadPoolExecutor() as pool:
+        worker = pool.submit(work)
+        while not worker.done():
+            server.command("snapshot?streaming=false", ROOT).expect(200)
+        worker.result()
+
+
+def test_a_full_server_serves_what_does_not_grow(scope):
+    server = Server(scope, LIMITED, PROMETHEUS, f"metricsProvider.httpPort={free_port()}").start().ready()
+    assert f"os.memory.max={LIMIT_MIB}MB" in server.query("envi")
+    client = Pipeline(server)
+    count = client.until_refused(lambda n: create(f"/{n}", VALUE), 1)
+    assert count * VALUE >= 40 * MIB, count
+    assert metric(server, 'oxkeeper_memory_used_bytes{part="tree"}') > 0.99 * metric(server, "oxkeeper_memory_budget_bytes")
+    equal([kind for kind in events(server) if "memory" in kind], ["memory_low", "memory_full"])
+
+    new_acl = 7, "/0", 1, 31, "ip", "127.0.0.1", -1
+    equal(client.run([put("/0", VALUE + 1), multi(delete("/1"), create("/x")), new_acl]), [REFUSED] * 3)
+    same_acl = 7, "/0", 1, 31, "world", "anyone", -1
+    equal(Pipeline(server).run([get("/0"), watch("/0"), put("/0", VALUE), multi(put("/1", VALUE)), same_acl]), [0] * 5)
+    equal([client.one(request) for request in (delete("/0"), delete("/1"), create("/0", VALUE))], [0] * 3)
+    snapshot_while(server, lambda: equal({client.one(put(f"/{n}", VALUE)) for n in range(2, count)}, {0}))
+    check_peak(server)
+
+    server.stop()
+    check = subprocess.run([BINARY, "check", server.config], capture_output=True, text=True, check=False).stdout
+    assert f"the limit is {LIMIT_MIB} MiB, set by memoryLimitInMb" in check and "raise the limit" in check, check
+    server.lines.append("memoryLimitInMb=48")
+    client = Pipeline(server.start().ready())
+    equal(client.run([get(f"/{count - 1}"), watch("/2"), put("/2", VALUE), create("/x"), delete("/2")]), [0, 0, 0, REFUSED, 0])
+
+
+def test_small_nodes(scope):
+    server = Server(scope, LIMITED).start().ready()
+    client, batch = Pipeline(server), 500
+    count = batch * client.until_refused(lambda n: multi(*[create(f"/{n * batch + k}") for k in range(batch)]), 4)
+    assert count > 300_000, count
+    rewrites = (multi(*[put(f"/{n + k}", 0) for k in range(batch)]) for n in range(0, count, batch))
+    snapshot_while(server, lambda: equal({client.one(request) for request in rewrites}, {0}))
+    check_peak(server)
+    server.stop()
+    check_peak(server.start().ready())
+
+
+def test_long_acls(scope):
+    server = Server(scope, LIMITED).start().ready()
+    entries = jute(*[field for k in range(999) for field in (1, "digest", f"user{k}:hash")])
+    Pipeline(server).until_refused(lambda n: create(f"/{n}", 0, (1000, entries, 1, "digest", f"{n}:hash")), 8)
+    server.snapshot()
+    check_peak(server)
+
+
+def test_a_watch_leak_stops_only_its_client(scope):
+    server = Server(scope, LIMITED).start().ready()
+    for length, batch in ((8, 2000), (100_000, 4)):
+        leaker = Pipeline(server)
+        leaker.until_refused(lambda n, length=length: watch(f"/{n:0{length}}"), batch)
+        equal(Pipeline(server).run([watch("/other"), create(f"/node{length}")]), [NO_NODE, 0])
+    paths = [f"/{n:01000}" for n in range(1000)]
+    # A client would ignore the error of a setWatches.
+    with ignoring_close():
+        for round_ in range(50):
+            equal(leaker.one((101, bytes(8), 0, len(paths), *[f"/{round_}{path}" for path in paths], 0)), 0)
+    server.logs("there is no memory for its watches")
+    check_peak(server)
+
+
+def test_clients_that_do_not_read_or_finish_are_closed(scope):
+    server = Server(scope, LIMITED, PROMETHEUS, f"metricsProvider.httpPort={free_port()}").start().ready()
+    client = Pipeline(server)
+    equal(client.one(create("/large", 1_000_000)), 0)
+    client.until_refused(lambda n: create(f"/{n}", VALUE), 8)
+    hoarders = [Pipeline(server) for _ in range(300)]
+    for hoarder in hoarders[:100]:
+        hoarder.send([get("/large")] * 20)
+    for hoarder in hoarders[100:]:
+        with ignoring_close():
+            hoarder.connection.sendall(jute(1_000_000, bytes(999_999)))
+    server.logs("memory is short")
+    assert metric(server, "oxkeeper_memory_buffered_bytes") > 0
+    equal(client.run([get("/large"), put("/large", 1_000_000)]), [0, 0])
+    check_peak(server)
+    for hoarder in hoarders:
+        hoarder.drop()
+    wait("empty buffers", lambda: metric(server, "oxkeeper_memory_buffered_bytes") == 0)
+
+
+def test_connections(scope):
+    resource.setrlimit(resource.RLIMIT_NOFILE, [resource.getrlimit(resource.RLIMIT_NOFILE)[1]] * 2)
+    server = Server(scope, LIMITED, "memoryLimitInMb=32").start().ready()
+    first = Pipeline(server)
+    first.until_refused(lambda n: create(f"/{n}", VALUE), 1)
+    clients = []
+    with ignoring_close():
+        while len(clients) < 900:
+            clients.append(Pipeline(server))
+    assert 400 < len(clients) < 900, len(clients)
+    server.logs("there is no memory for more than")
+    equal(first.one(get("/0")), 0)
+    check_peak(server, limit=32)
+
+
+def test_an_ensemble_fills_and_synchronises_a_follower(scope):
+    servers = trio(scope, LIMITED, "snapCount=500")
+    clients = [Pipeline(server) for server in servers * 4]
+    counts = in_parallel(lambda k: clients[k].until_refused(lambda n: create(f"/{k}-{n}", VALUE), 8), range(len(clients)))
+    assert sum(counts) * VALUE >= 40 * MIB, counts
+
+    def rewrite(k):
+        for start in range(0, counts[k], 8):
+            equal(set(clients[k].run(put(f"/{k}-{n}", VALUE) for n in range(start, min(start + 8, counts[k])))), {0})
+
+    in_parallel(rewrite, range(len(clients)))
+    check_peak(*servers)
+    leader, _, behind = by_role(servers)
+    behind.stop()
+    others = [k for k in range(len(clients)) if servers[k % 3] is not behind]
+    in_parallel(rewrite, others)
+    behind.start().ready().logs("Getting a snapshot from leader")
+    in_parallel(rewrite, others)
+    equal(Pipeline(behind).one(create("/more")), REFUSED)
+    equal({clients[0 if servers[0] is not behind else 1].one(delete(f"/0-{n}")) for n in range(counts[0])}, {0})
+    check_peak(*servers)
+    assert "memory_full" in events(leader)
+
+
+def test_many_large_writers(scope):
+    servers = trio(scope, LIMITED)
+    clients = [Pipeline(server) for server in servers * 8]
+    equal(clients[0].one(create("/large")), 0)
+    results = in_parallel(lambda client: {client.one(put("/large", 1_000_000)) for _ in range(8)}, clients)
+    equal(results, [{0}] * len(clients))
+    check_peak(*servers)
+
+
+def move_leader(servers, target):
+    command = [BINARY, "cli", "--server", f"127.0.0.1:{target.port}", "move-leader", str(target.myid)]
+    subprocess.run(command, capture_output=True, check=False)
+    return by_role(servers)[0] is target
+
+
+def test_a_leader_with_less_memory_hands_over(scope):
+    servers = ensemble(scope, 3, LIMITED)
+    small = servers[2]
+    small.lines.append("memoryLimitInMb=48")
+    start_all(servers)
+    wait("its leadership", lambda: move_leader(servers, small))
+    client = Pipeline(small)
+    equal({client.one(create(f"/{n}", VALUE)) for n in range(600)}, {0})
+    assert by_role(servers)[0] is not small
+
+
+def test_limits_of_one_session(scope):
+    leader, follower, _ = trio(scope, "maxSessionWatches=3\nmaxSessionEphemerals=2")
+    client, ephemeral = Pipeline(follower), lambda path: create(path, flags=1)
+    equal(client.run(map(ephemeral, ("/a", "/b", "/c"))), [0, 0, QUOTA_EXCEEDED])
+    equal(client.run([put("/a", 1), delete("/b"), ephemeral("/c"), create("/d"), ephemeral("/e")]), [0] * 4 + [QUOTA_EXCEEDED])
+    equal(client.run(map(watch, ("/a", "/c", "/d", "/", "/a"))), [0, 0, 0, QUOTA_EXCEEDED, 0])
+    equal(Pipeline(leader).run([ephemeral("/e"), watch("/")]), [0, 0])

@@ -1,0 +1,70 @@
+"""Full volumes of real file systems, on loop devices in a private mount namespace."""
+
+import contextlib
+import os
+import subprocess
+
+from harness import BINARY, Server, equal, wait
+from load import MIB, REFUSED, Pipeline, create, delete, get, put
+
+VALUE = 500_000
+
+
+def sh(line):
+    subprocess.run(line, shell=True, check=True, capture_output=True)
+
+
+def volume(scope, mkfs, mib):
+    top = scope.dir / "volume"
+    sh(f"truncate -s {mib}M {top}.img && {mkfs} -q {top}.img && mkdir {top} && mount -o loop {top}.img {top}")
+    scope.callback(sh, f"umount -l {top}")
+    return top
+
+
+def fill(directory):
+    for size in (MIB, 4096, 1):
+        with contextlib.suppress(OSError), open(directory / "filler", "ab", buffering=0) as file:
+            while file.write(bytes(size)):
+                pass
+        os.sync()
+
+
+def start(scope, *lines):
+    server = Server(scope, *lines).start().ready()
+    client = Pipeline(server)
+    equal(client.run([create("/node"), create("/spare")]), [0, 0])
+    return server, client
+
+
+def cleanup(*directories):
+    result = subprocess.run([BINARY, "cleanup", *directories, "-n", "3"], capture_output=True, text=True, check=False)
+    assert result.returncode == 0, result
+    return result.stdout
+
+
+def test_btrfs_quota(scope):
+    data = volume(scope, "mkfs.btrfs", 2048) / "data"
+    sh(f"btrfs quota enable {data.parent} && btrfs subvolume create {data} && btrfs qgroup limit 100M {data}")
+    server, client = start(scope, f"dataDir={data}")
+    client.until_refused(lambda _: put("/node", VALUE), 1)
+    server.logs("its quota is used up")
+    equal(Pipeline(server).one(delete("/spare")), 0)
+    sh(f"btrfs qgroup limit 160M {data}")
+    wait("writes after the quota was raised", lambda: client.one(put("/node", VALUE)) == 0)
+    client.until_refused(lambda _: put("/node", VALUE), 1)
+    server.stop()
+    assert "its quota is used up" in cleanup(data)
+    client = Pipeline(server.start().ready())
+    equal({client.one(put("/node", VALUE)) for _ in range(60)}, {0})
+
+
+def test_cleanup_on_a_full_xfs(scope):
+    data = volume(scope, "mkfs.xfs", 320)
+    server, client = start(scope, f"dataDir={data}")
+    equal({client.one(put("/node", VALUE)) for _ in range(200)}, {0})
+    server.stop()
+    fill(data)
+    cleanup(data)
+    client = Pipeline(server.start().ready())
+    assert len(client.exchange(1, *get("/node"))) > VALUE
+    equal(client.one(put("/node", VALUE)), 0)
