@@ -129,7 +129,9 @@ def test_clients_that_do_not_read_or_finish_are_closed(scope):
             hoarder.connection.sendall(jute(1_000_000, bytes(999_999)))
     server.logs("memory is short")
     assert metric(server, "oxkeeper_memory_buffered_bytes") > 0
-    equal(client.run([get("/large"), put("/large", 1_000_000)]), [0, 0])
+    equal(client.run([get("/"), put("/0", 1)]), [0, 0])
+    # While the hoarders still arrive, a large request looks like theirs.
+    wait("large requests", lambda: Pipeline(server).run([get("/large"), put("/large", 1_000_000)]) == [0, 0])
     check_peak(server)
     for hoarder in hoarders:
         hoarder.drop()

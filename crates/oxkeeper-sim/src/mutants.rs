@@ -40,7 +40,7 @@ mutants! {
     ForceSyncOff = "force-sync-off", "transactions are written and never synced", "forceSync=no", 8;
     SyncErrorSwallowed = "sync-error-swallowed", "a failed write or sync is reported as successful", "fsyncgate", 70;
     FullDiskUnnoticed = "full-disk-unnoticed", "the server does not look at the free space, and writes until that fails", "1621, 3701", 2;
-    MemoryBudgetIgnored = "memory-budget-ignored", "the replica never learns of its memory budget", "", 1;
+    MemoryBudgetIgnored = "memory-budget-ignored", "the replica never learns of its memory budget", "", 2;
     AcceptedEpochNotWritten = "accepted-epoch-not-written", "acceptedEpoch is confirmed and not written", "", 1;
     CurrentEpochNotWritten = "current-epoch-not-written", "currentEpoch is confirmed and not written", "", 1;
     EpochBeforeLog = "epoch-before-log", "epochs of a batch are written before its transactions", "4643", 1;
