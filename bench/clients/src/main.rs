@@ -1,10 +1,11 @@
-//! oxkeeper-client beside the crate zookeeper-client: the same requests against the same server, in turn, in one run.
+//! Compares oxkeeper-client with the zookeeper-client crate: they take turns sending the same requests to the same
+//! server.
 //!
 //! ```text
 //! cargo build --release && cargo run --release --manifest-path bench/clients/Cargo.toml -- [WORKLOAD...]
 //! ```
 //!
-//! What is measured is this process alone. The server is another one, and so is the writer whose changes are watched.
+//! Only this process is measured. The server, and the writer whose changes are watched, are separate processes.
 
 mod server;
 mod subject;
@@ -19,21 +20,21 @@ use workload::{Figure, Workload};
 
 #[derive(Parser)]
 struct Options {
-    /// What to run; everything unless said: get-N and set-N with N requests under way, watch-once, watch-stream.
+    /// get-N and set-N with N requests in flight, watch-once, watch-stream; all by default.
     workloads: Vec<Workload>,
-    /// A server that is there already, as host:port; unless said, target/release/oxkeeper is started.
+    /// A running server, as host:port. By default target/release/oxkeeper is started.
     #[arg(long)]
     servers: Option<String>,
-    /// How often each of the two has its turn.
+    /// Turns per client.
     #[arg(long, default_value_t = 5)]
     rounds: usize,
-    /// How long a turn with requests lasts.
+    /// Duration of a get or set turn.
     #[arg(long, default_value_t = 3)]
     seconds: u64,
-    /// Threads of the runtime that the client runs on.
+    /// Worker threads of the client's runtime.
     #[arg(long, default_value_t = 2)]
     threads: usize,
-    /// Changes what is watched, as its input says, instead of measuring.
+    /// Act as the writer process, driven by standard input.
     #[arg(long, hide = true, requires = "servers")]
     writer: bool,
 }
@@ -75,7 +76,7 @@ fn main() {
     }
 }
 
-/// In a runtime of its own, so that nothing of the other client is left in it.
+/// Uses a new runtime, so that no task of the other client remains.
 fn turn<S: Subject>(options: &Options, workload: Workload, servers: &str) -> Figure {
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(options.threads).enable_all().build();
     let runtime = runtime.expect("a runtime");

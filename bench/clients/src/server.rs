@@ -1,4 +1,4 @@
-//! A server for the length of one run.
+//! A server process for one run.
 
 use oxkeeper_launcher::{Process, free_port};
 use std::path::{Path, PathBuf};
@@ -11,7 +11,7 @@ pub struct Server {
 }
 
 impl Server {
-    /// target/release/oxkeeper on a free port.
+    /// Starts target/release/oxkeeper on a free port.
     pub fn start() -> Server {
         let binary = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../target/release/oxkeeper");
         let dir = std::env::temp_dir().join(format!("client-bench-{}", std::process::id()));

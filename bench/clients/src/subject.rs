@@ -1,9 +1,9 @@
-//! The two clients under one face: what the workloads ask of them, and nothing else.
+//! The interface that the workloads need, for both clients.
 
 use oxkeeper_client::{OneShotWatch, WatchStream, Watched};
 use std::future::Future;
 
-/// A client that is measured. Its requests are in line when the call returns; the futures only bring the answers.
+/// A client under test. A request is queued when the call returns; its future only delivers the response.
 pub trait Subject: Send + Sync + Sized + 'static {
     const NAME: &'static str;
     type OneShot: Send;
@@ -12,12 +12,12 @@ pub trait Subject: Send + Sync + Sized + 'static {
     fn connect(servers: &str) -> impl Future<Output = Self> + Send;
     fn get(&self, path: &str) -> impl Future<Output = ()> + Send;
     fn set(&self, path: &str, data: &[u8]) -> impl Future<Output = ()> + Send;
-    /// A read that leaves a watch which fires once.
+    /// A read that sets a one-time watch.
     fn get_and_watch(&self, path: &str) -> impl Future<Output = Self::OneShot> + Send;
     fn fired(watch: Self::OneShot) -> impl Future<Output = ()> + Send;
-    /// Everything below `path`.
+    /// A persistent recursive watch.
     fn stream(&self, path: &str) -> impl Future<Output = Self::Stream> + Send;
-    /// The next event. A gap is a failure here: the connection stays, and the reader is quick.
+    /// The next event. A gap is a failure, because the connection stays open and the reader keeps up.
     fn next(stream: &mut Self::Stream) -> impl Future<Output = ()> + Send;
 }
 

@@ -1,4 +1,4 @@
-//! What a client is asked to do, and what is taken down of it.
+//! The workloads and their measurements.
 
 use crate::subject::Subject;
 use crate::writer::{DIR, NODES, Writer, node};
@@ -9,28 +9,28 @@ use std::future::Future;
 use std::str::FromStr;
 use std::time::{Duration, Instant};
 
-/// Bytes of a node.
+/// A node's data.
 const DATA: [u8; 100] = [b'x'; 100];
-/// Before the clock starts, requests go out for this part of the time.
+/// The warm-up lasts the turn's duration divided by this.
 const WARM_UP: u32 = 5;
 /// How often all nodes are watched and changed in one turn.
 const ROUNDS_OF_ONCE: u32 = 5;
 /// How often all nodes are changed under one watch that stays.
 const ROUNDS_OF_STREAM: u32 = 30;
-/// How many of those changes are asked for at a time: their events are fewer than a stream keeps for a reader that is held up.
+/// Rounds requested at a time. Their events fit in a stream's buffer if the reader stalls.
 const ROUNDS_UNDER_WAY: u32 = 2;
-/// Reads with a watch that are under way at a time.
+/// Watching reads in flight.
 const WATCHES_UNDER_WAY: usize = 256;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Workload {
-    /// Reads of one node, this many under way.
+    /// Reads of one node, with this many in flight.
     Get(usize),
-    /// Writes of one node, this many under way.
+    /// Writes of one node, with this many in flight.
     Set(usize),
-    /// A watch on each of many nodes that fires once.
+    /// A one-time watch on each of many nodes.
     WatchOnce,
-    /// One watch that stays, on all that is below a node.
+    /// One persistent recursive watch.
     WatchStream,
 }
 
@@ -52,7 +52,7 @@ impl Workload {
     }
 }
 
-/// Keeps `depth` requests under way, each begun when the oldest is answered.
+/// Keeps `depth` requests in flight, and sends the next when the oldest completes.
 async fn under_way<F: Future<Output = ()>>(depth: usize, time: Duration, mut request: impl FnMut() -> F) -> Figure {
     let mut waiting: VecDeque<_> = (0..depth).map(|_| Box::pin(request())).collect();
     let mut clock = Clock::start();
@@ -114,17 +114,17 @@ async fn watch_stream<S: Subject>(client: &S, servers: &str) -> Figure {
     clock.stop(u64::from(ROUNDS_OF_STREAM) * NODES as u64)
 }
 
-/// What one turn, or the middle of several, has shown.
+/// The result of one turn, or the median of several.
 #[derive(Clone, Copy, Debug)]
 pub struct Figure {
-    /// Operations or events in a second.
+    /// Operations or events per second.
     pub rate: f64,
-    /// Microseconds of this process's CPU for each of them.
+    /// This process's CPU time per operation, in microseconds.
     pub cpu_us: f64,
 }
 
 impl Figure {
-    /// The median of each figure by itself.
+    /// The median of each field separately.
     pub fn median(figures: Vec<Figure>) -> Figure {
         let middle = |of: fn(&Figure) -> f64| {
             let mut sorted: Vec<f64> = figures.iter().map(of).collect();
@@ -150,7 +150,7 @@ impl Clock {
     }
 }
 
-/// Of all threads of this process so far.
+/// The CPU time of all threads of this process.
 fn cpu() -> Duration {
     let time = clock_gettime(ClockId::ProcessCPUTime);
     Duration::new(time.tv_sec as u64, time.tv_nsec as u32)

@@ -1,4 +1,4 @@
-//! Who changes the nodes that are watched: a process of its own, so that its CPU is not counted.
+//! The writer that changes the watched nodes. It is a separate process, so that its CPU time is not counted.
 
 use oxkeeper_client::{Client, CreateMode, ErrorCode};
 use std::collections::VecDeque;
@@ -6,20 +6,20 @@ use std::future::Future;
 use std::io::{BufRead, Write, stdin};
 use std::process::{Child, ChildStdin, Command, Stdio};
 
-/// Above all nodes.
+/// The parent of all nodes.
 pub const DIR: &str = "/client-bench";
-/// How many there are.
+/// Nodes below [`DIR`].
 pub const NODES: usize = 20_000;
-/// Transactions are of this many writes, so that the watcher is what is slow, not the writer.
+/// Writes per multi, so that the watcher is the bottleneck.
 const WRITES_AT_ONCE: usize = 500;
-/// Transactions that are under way.
+/// Multis in flight.
 const DEPTH: usize = 8;
 
 pub fn node(n: usize) -> String {
     format!("{DIR}/node-{n:06}")
 }
 
-/// Creates the nodes where they are missing.
+/// Creates any missing nodes.
 pub fn prepare(servers: &str) {
     alone(async {
         let client = Client::connect(servers).await.expect("a session");
@@ -63,10 +63,10 @@ fn alone(work: impl Future<Output = ()>) {
     runtime.expect("a runtime").block_on(work);
 }
 
-/// The writer as the process that is measured sees it. Ends when this is dropped.
+/// A handle to the writer process, which exits when this is dropped.
 pub struct Writer {
     process: Child,
-    /// Its end is the writer's end.
+    /// Closing it stops the writer.
     orders: Option<ChildStdin>,
 }
 
@@ -82,7 +82,7 @@ impl Writer {
         Writer { process, orders }
     }
 
-    /// Has every node set `times` times, without waiting for it.
+    /// Requests `times` writes of every node, and returns at once.
     pub fn change_all(&mut self, times: u32) {
         let orders = self.orders.as_mut().expect("open until the end");
         writeln!(orders, "{times}").expect("the writer listens");
@@ -92,7 +92,7 @@ impl Writer {
 impl Drop for Writer {
     fn drop(&mut self) {
         drop(self.orders.take());
-        // It has said itself what went wrong.
+        // The writer has printed its own error.
         let _ = self.process.wait();
     }
 }

@@ -1,4 +1,4 @@
-//! One client connection: frames out, frames in, and when each request was due.
+//! One client connection: its frames, and when each request was due.
 
 use crate::tls;
 use mio::net::TcpStream;
@@ -14,7 +14,7 @@ use std::net::SocketAddr;
 use std::time::Instant;
 
 const SESSION_TIMEOUT_MS: i32 = 30_000;
-/// Room for input at first and, where a read fills it, at most without a larger frame. Ten thousand connections must
+/// The initial size of the input buffer, and the size that it grows to if reads fill it. Ten thousand connections must
 /// not cost the load generator more than the server.
 const READ_BYTES_MIN: usize = 1 << 10;
 const READ_BYTES: usize = 64 << 10;
@@ -31,12 +31,12 @@ pub struct Conn {
     /// When each unanswered request was due, oldest first.
     waiting: VecDeque<Instant>,
     xid: i32,
-    /// The handshake was answered.
+    /// The handshake is complete.
     pub ready: bool,
-    /// The socket has been reported writable once: before that the connect is under way.
+    /// The socket has become writable, so the connect has finished.
     pub connected: bool,
     pub events: u64,
-    /// Counter for names that this connection makes up.
+    /// Counter for generated node names.
     pub made: u64,
     /// An ephemeral to be deleted next.
     pub to_delete: Option<String>,
@@ -110,7 +110,7 @@ impl Conn {
         self.request(OpCode::Delete, due, |w| DeleteRequest { path: path.into(), version: -1 }.write(w));
     }
 
-    /// Writes what the socket takes.
+    /// Writes as much as the socket accepts.
     pub fn flush(&mut self) -> io::Result<()> {
         if let Some(session) = self.tls.as_mut().filter(|_| self.connected) {
             return tls::send(session, &mut self.socket, &mut self.unsent);
@@ -130,7 +130,7 @@ impl Conn {
         Ok(())
     }
 
-    /// Reads what is there; hands the error code and due time of each answered request to `answered`.
+    /// Reads the available input, and calls `answered` with the error code and due time of each completed request.
     pub fn pump(&mut self, mut answered: impl FnMut(&mut Conn, i32, Instant)) -> io::Result<()> {
         loop {
             if self.filled == self.buffer.len() {
@@ -146,7 +146,7 @@ impl Conn {
                 Err(e) if e.kind() == ErrorKind::WouldBlock => return Ok(()),
                 Err(e) => return Err(e),
             }
-            // Less than there was room for: nothing is left, and news comes as an event.
+            // After a short read the socket is empty, and more input raises an event.
             let more = self.filled == self.buffer.len() || self.tls.is_some();
             let mut at = 0;
             while let Frame::Whole { body, consumed } = frame::next(&self.buffer[at..self.filled], FRAME_BYTES_MAX) {

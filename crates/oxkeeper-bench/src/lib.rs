@@ -1,7 +1,7 @@
-//! Puts load on servers that speak the ZooKeeper client protocol and measures them from outside: rates, latencies, and the
-//! servers' CPU time and memory as the system counts them.
+//! Generates load on servers that speak the ZooKeeper client protocol, and measures rates, latencies, and the servers'
+//! CPU time and memory.
 //!
-//! One thread, one epoll loop ([`swarm`]), many connections ([`conn`]); what they send is a [`workload`].
+//! One thread runs an epoll loop ([`swarm`]) over many connections ([`conn`]), which send a [`workload`].
 
 pub mod conn;
 pub mod process;

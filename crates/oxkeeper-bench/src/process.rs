@@ -2,7 +2,7 @@
 
 use std::fs;
 
-/// Kernel clock ticks in a second: what `/proc/PID/stat` counts in on Linux.
+/// The unit of `/proc/PID/stat` on Linux.
 const TICKS_PER_SECOND: f64 = 100.0;
 const PAGE_BYTES: f64 = 4096.0;
 
@@ -16,7 +16,7 @@ pub struct Usage {
 }
 
 impl Usage {
-    /// Processes that are gone count nothing.
+    /// Processes that have exited count as zero.
     pub fn of(pids: &[u32]) -> Usage {
         let mut sum = Usage::default();
         for pid in pids {

@@ -9,7 +9,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// How long a server may take to accept everybody or to answer what is in flight.
+/// How long a server may take to accept all connections, or to complete the requests in flight.
 const PATIENCE: Duration = Duration::from_secs(60);
 
 pub struct Swarm {
@@ -19,7 +19,7 @@ pub struct Swarm {
     pub conns: Vec<Conn>,
 }
 
-/// A connection failed: which one, and how.
+/// Adds the connection's index to its error.
 fn failed(index: usize, error: io::Error) -> io::Error {
     io::Error::new(error.kind(), format!("connection {index}: {error}"))
 }
@@ -60,7 +60,8 @@ impl Swarm {
         Ok(())
     }
 
-    /// Waits for something to happen, at most `timeout`; calls `answered` with connection, its index, error, due time.
+    /// Polls for at most `timeout`, and calls `answered` with the connection, its index, the error code and the due
+    /// time.
     pub fn step(
         &mut self,
         timeout: Duration,
@@ -92,7 +93,7 @@ impl Swarm {
         Ok(())
     }
 
-    /// Sends what is queued and waits until everything is answered.
+    /// Sends the queued requests and waits for all responses.
     pub fn drain(&mut self) -> io::Result<()> {
         self.flush()?;
         self.until(|s| s.conns.iter().all(|c| c.in_flight() == 0), "not every request was answered")

@@ -1,4 +1,4 @@
-//! What the connections send: by name, from a small random generator of its own, so that runs repeat.
+//! The named workloads. They use a seeded random number generator, so runs are repeatable.
 
 use crate::conn::Conn;
 use std::time::Instant;
@@ -37,7 +37,7 @@ impl Workload {
         }
     }
 
-    /// Creates what the workload works on: one call for each key, spread over the connections by the caller.
+    /// Creates one key. The caller spreads the keys over the connections.
     pub fn prepare(&self, key: usize, conn: &mut Conn, now: Instant) {
         conn.create(&self.keys[key], &self.data, 0, now);
     }

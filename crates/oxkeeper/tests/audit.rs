@@ -1,4 +1,5 @@
-//! The audit log of whole servers: beside the recorded lines of Apache ZooKeeper, in an ensemble, and where it cannot be written.
+//! The audit log of server processes: compared with ZooKeeper's recorded lines, in an ensemble, and when it cannot be
+//! written.
 
 #[path = "../../oxkeeper-compat/src/audit_story.rs"]
 mod story;
@@ -74,7 +75,7 @@ fn each_server_of_an_ensemble_tells_of_its_own_clients_and_all_of_what_a_session
     trio.stop();
 }
 
-/// A pipe that nobody reads is a disk that hangs.
+/// An unread pipe simulates a hung disk.
 #[test]
 fn nobody_waits_for_a_log_that_hangs_and_what_is_missing_is_counted() {
     let scratch = Scratch::new("audit-hangs");
@@ -98,7 +99,7 @@ fn nobody_waits_for_a_log_that_hangs_and_what_is_missing_is_counted() {
     });
     client.close().unwrap();
     let said = server.stop();
-    // So much fills a file: the rest is in the next one.
+    // The log has rotated, so the rest is in the next file.
     let log = reader.join().unwrap() + &read(&scratch.0);
     assert_eq!(log.matches("result=failure").count(), 20 - dropped);
     assert!(log.ends_with("operation=serverStop\tresult=invoked\n"));

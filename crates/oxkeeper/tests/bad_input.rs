@@ -1,4 +1,4 @@
-//! Ten thousand connections of every bad kind against a real server, while a good client works on.
+//! Ten thousand connections with bad input of every kind, while a well-behaved client continues.
 
 use crate::processes::*;
 use oxkeeper_client::blocking::{Client, Options};
@@ -9,13 +9,13 @@ use std::net::{Shutdown, TcpStream};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-/// Waves keep below the usual limit of 1024 open files, here and in the server.
+/// Waves stay below the usual limit of 1024 open files, here and in the server.
 const WAVES: usize = 50;
 const WAVES_AT_A_TIME: usize = 4;
 const PER_WAVE: usize = 200;
-/// The longest that the good client may wait for one answer: a hundred times what it takes on a busy machine.
+/// The well-behaved client's longest wait for a response: a hundred times what it takes on a busy machine.
 const PAUSE_MAX: Duration = Duration::from_secs(10);
-/// Kilobytes that the server may have grown by: less than two for each bad connection.
+/// Allowed growth of the server: less than 2 KiB per bad connection.
 const GROWTH_KIB_MAX: u64 = 16 << 10;
 const SLOW_READERS: usize = 10;
 /// Kinds of bad connections.
@@ -24,7 +24,7 @@ const KINDS: usize = 12;
 fn descriptors(server: &Single) -> usize {
     std::fs::read_dir(format!("/proc/{}/fd", server.child.id())).unwrap().count()
 }
-/// How many lines say why a connection was closed.
+/// The number of log lines that explain a closed connection.
 fn reasons(server: &Single) -> usize {
     server.said().iter().filter(|line| line.contains("closed the connection of")).count()
 }
@@ -49,23 +49,23 @@ fn request(op: i32, body: &[u8]) -> Vec<u8> {
     framed(&[&1i32.to_be_bytes()[..], &op.to_be_bytes(), body].concat())
 }
 
-/// What a bad client sends; and whether it says by itself that nothing more will come.
+/// What a bad client sends, and whether it then shuts down its write side.
 fn bad(kind: usize, random: &mut Random) -> (Vec<u8>, bool) {
     let after_handshake = |bytes: Vec<u8>| [handshake(), bytes].concat();
     match kind {
         // Garbage instead of a handshake, its length in range or not.
         0 => (framed(&random.bytes(40)), true),
         1 => (random.bytes(64), true),
-        // A handshake, or a request, that ends in the middle.
+        // A truncated handshake or request.
         2 => (handshake()[..20].to_vec(), true),
         3 => (after_handshake(request(1, b"\0\0\0\x02/a")[..14].to_vec()), true),
-        // Lengths that are no lengths.
+        // Invalid lengths.
         4 => (i32::to_be_bytes(-1 - (random.next() % 1000) as i32).to_vec(), false),
         5 => (after_handshake(i32::MAX.to_be_bytes().to_vec()), false),
         6 => (after_handshake(2_000_000i32.to_be_bytes().to_vec()), false),
-        // Ops that do not exist, or are not for clients.
+        // Unknown or internal operations.
         7 => (after_handshake(request(1000 + (random.next() % 1000) as i32, b"")), false),
-        // Too short for a header; bodies of the wrong type, lengths inside that lie.
+        // A short header, a body of the wrong type, or wrong inner lengths.
         8 => (after_handshake(framed(&[1, 2])), false),
         9 => {
             let op = [1, 2, 3, 4, 5, 6, 7, 8, 14, 15, 101, 105, 106][(random.next() % 13) as usize];
@@ -76,13 +76,13 @@ fn bad(kind: usize, random: &mut Random) -> (Vec<u8>, bool) {
             let noise = random.bytes(length);
             (after_handshake(framed(&noise)), true)
         }
-        // Says nothing at all, and stays.
+        // Stays connected and silent.
         11 => (Vec::new(), false),
         _ => unreachable!("there are {KINDS} kinds"),
     }
 }
 
-/// One wave: all connect, all send, and all are held until the server has closed every one of them.
+/// Connects all clients of a wave, sends their input, and waits until the server has closed each.
 fn wave(port: u16, number: usize) {
     let mut random = Random(number as u64);
     let mut open: Vec<TcpStream> = Vec::new();
@@ -105,7 +105,7 @@ fn wave(port: u16, number: usize) {
     }
 }
 
-/// Asks for more than it reads, and stays until it is dropped.
+/// Requests more than it reads, and stays connected until it is dropped.
 fn slow_reader(port: u16) -> TcpStream {
     let mut socket = connected(port);
     socket.write_all(&handshake()).unwrap();
@@ -117,7 +117,7 @@ fn slow_reader(port: u16) -> TcpStream {
     socket
 }
 
-/// Works until it is told to stop: how often, and the longest pause.
+/// Sends requests until `stop`. Returns their number and the longest wait.
 fn good_work(client: &Client, stop: &AtomicBool) -> (u64, Duration) {
     let (mut rounds, mut longest) = (0u64, Duration::ZERO);
     while !stop.load(Ordering::Relaxed) {
@@ -133,8 +133,8 @@ fn good_work(client: &Client, stop: &AtomicBool) -> (u64, Duration) {
     (rounds, longest)
 }
 
-/// So many waves, some of them at a time, and clients that do not read, while the good client works: the longest that it waited.
-/// Each of them is closed, and has its line.
+/// Runs concurrent waves and slow readers, and checks that each bad connection is closed and logged. Returns the
+/// well-behaved client's longest wait.
 fn siege(server: &Single, client: &Client, waves: usize) -> Duration {
     let (before, port) = (reasons(server), server.port);
     let stop = AtomicBool::new(false);
@@ -164,7 +164,7 @@ fn ten_thousand_bad_connections_harm_nobody() {
     client.create("/good", b"", CreateMode::Persistent).unwrap();
     client.create("/big", vec![b'x'; 500_000], CreateMode::Persistent).unwrap();
     let open = descriptors(&server);
-    // What the allocator and the kernel keep for the next time is there when the server is measured.
+    // Warms up the allocator and the kernel before the baseline is measured.
     siege(&server, &client, 3 * WAVES_AT_A_TIME);
     let resident = server.status("VmRSS:");
     let longest = siege(&server, &client, WAVES);
@@ -224,7 +224,7 @@ fn a_wrong_password_leaves_the_owner_of_the_session_alone() {
         let refused = Client::connect(&address, options);
         assert!(matches!(refused, Err(ClientError::SessionExpired { .. })), "{resume:?}");
     }
-    // The same connection: a client that had to connect again would have told its state.
+    // It is the same connection, because a reconnect would have reported a state change.
     owner.set("/e", b"still", -1).unwrap();
     let moved: Vec<_> = std::iter::from_fn(|| owner.next_event(Duration::ZERO)).collect();
     assert!(moved.iter().all(|event| matches!(event, Event::State(SessionState::Connected))), "{moved:?}");

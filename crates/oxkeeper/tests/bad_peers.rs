@@ -1,4 +1,4 @@
-//! A thousand connections of every bad kind to each server's ports for other servers, while the ensemble works on.
+//! A thousand bad connections of every kind to each server's peer ports, while the ensemble continues to serve.
 
 use crate::processes::*;
 use oxkeeper_client::CreateMode;
@@ -8,14 +8,14 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 const WAVES: u64 = 5;
-/// Of each wave, at each of two ports of a server.
+/// Connections per wave and peer port.
 const PER_PORT: u64 = 100;
-/// Kilobytes that a server may have grown by.
+/// Allowed growth of a server.
 const GROWTH_KIB_MAX: u64 = 64 << 10;
-/// Threads that a server may have more than before, while all of a wave are connected.
+/// Additional threads that a server may have while a whole wave is connected.
 const MORE_THREADS_MAX: u64 = 200;
 
-/// The greeting of a server that nobody knows.
+/// The initial message of an unknown server.
 fn greeting(id: i64, length: i32) -> Vec<u8> {
     [&(-65536i64).to_be_bytes()[..], &id.to_be_bytes(), &length.to_be_bytes(), b"127.0.0.1:9"].concat()
 }
@@ -24,21 +24,22 @@ fn packet(kind: i32, zxid: i64, length: i32, data: &[u8]) -> Vec<u8> {
     [&kind.to_be_bytes()[..], &zxid.to_be_bytes(), &length.to_be_bytes(), data, &(-1i32).to_be_bytes()].concat()
 }
 
-/// What a bad peer says to an election port, and to a quorum port.
+/// What a bad peer sends to an election port or a quorum port.
 fn bad(kind: u64, election: bool, random: &mut Random) -> Vec<u8> {
     let election = |bytes| if election { bytes } else { Vec::new() };
     match kind {
         0 => Vec::new(),
         1 => random.bytes(64),
         2 => b"GET / HTTP/1.1\r\nHost: localhost\r\n\r\n".to_vec(),
-        // Greetings: cut off, too long, of a version that does not exist; then messages without an end and of no meaning.
+        // Initial messages that are truncated, too long or of an unknown version; then incomplete and meaningless
+        // messages.
         3 => election(greeting(99, 11)[..20].to_vec()),
         4 => election(greeting(99, i32::MAX)),
         5 => election((-7i64).to_be_bytes().to_vec()),
         6 => election([greeting(99, 11), i32::MAX.to_be_bytes().to_vec(), vec![1; 5000]].concat()),
         7 => election([greeting(98, 11), 40i32.to_be_bytes().to_vec(), random.bytes(40)].concat()),
-        // Packets: too long, half there, out of place, of no known type; a learner that nobody knows, with an epoch that is the
-        // last one there is.
+        // Packets that are too long, truncated, out of order or of an unknown type; an unknown learner with the highest
+        // epoch.
         8 => packet(11, 0, i32::MAX, b""),
         9 => packet(11, 0, 500_000, &random.bytes(10_000)),
         10 => packet(2, 0x1_0000_0001, 4, b"abcd"),
@@ -62,7 +63,7 @@ fn wave(trio: &Trio, number: u64) {
         assert!(trio.status(id, "Threads:") < 40 + MORE_THREADS_MAX, "server {id}");
     }
     for (n, mut socket) in open.into_iter().enumerate() {
-        // Half of them say that nothing more comes, and wait until they are closed; the others are just gone.
+        // Half shut down their write side and wait to be closed; the others just disconnect.
         if n % 2 == 0 {
             socket.set_read_timeout(Some(Duration::from_millis(200))).unwrap();
             let _ = socket.shutdown(Shutdown::Write);
@@ -100,13 +101,13 @@ fn bad_peers_disturb_nobody() {
         let grown = trio.status(id, "VmRSS:").saturating_sub(before[id - 1]);
         assert!(grown < GROWTH_KIB_MAX, "server {id} has grown by {grown} KiB");
     }
-    // Those that say nothing at all are closed when there are too many.
+    // Silent connections are closed when there are too many.
     let silent: Vec<TcpStream> =
         (0..PER_PORT).map(|_| TcpStream::connect(("127.0.0.1", trio.peer_port(leader, false))).unwrap()).collect();
     let made_room = |line: &str| line.contains("connection of learner") && line.contains("too many pending handshakes");
     eventually("the oldest makes room", || trio.log(leader).lines().any(made_room));
     drop(silent);
-    // And the ports are as good as before: the next leader is found through them.
+    // The ports still work: the next election uses them.
     trio.kill(leader);
     let (second, _) = trio.wait_for_leader(2);
     assert!(zxid(&trio.client(second)) >> 32 <= epoch + 10, "epochs count on from the last one");

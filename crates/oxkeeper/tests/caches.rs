@@ -1,4 +1,5 @@
-//! Caches against a real server: they agree with the tree, through changes, outages and restarts, and say when they may not.
+//! Caches against a real server: they match the tree through changes, outages and restarts, and report when they may be
+//! stale.
 
 use crate::processes::gate::*;
 use crate::processes::*;
@@ -42,7 +43,7 @@ async fn on_server(client: &Client, root: &str) -> Content {
     all
 }
 
-/// Waits until the cache is as the server's tree is, and says that it is whole.
+/// Waits until the cache matches the server's tree and reports that it is current.
 async fn agrees(cache: &TreeCache, client: &Client, root: &str) {
     soon("agreement", async {
         while on_server(client, root).await != cached(cache) || cache.state() != CacheState::Whole {
@@ -52,17 +53,17 @@ async fn agrees(cache: &TreeCache, client: &Client, root: &str) {
     .await;
 }
 
-/// What who follows the events knows.
+/// The state that a consumer builds from the events.
 #[derive(Default)]
 struct Follower {
     content: Content,
     states: Vec<CacheState>,
-    /// How often it was given everything.
+    /// The number of full snapshots received.
     everything: usize,
 }
 
 impl Follower {
-    /// Each event must fit what came before it.
+    /// Each event must be consistent with the earlier ones.
     fn take(&mut self, event: CacheEvent) {
         let entry = |node: &CachedNode| content([node]).remove(&node.path).unwrap();
         match event {
@@ -196,7 +197,7 @@ async fn what_happened_while_it_was_cut_off_is_told_as_exact_differences() {
     assert_eq!(told, ["+/t/come", "+/t/new", "-/t/go", "-/t/go/deep", "-/t/new", "~/t/change"]);
     agrees(&cache, &other, "/t").await;
 
-    // Nothing has happened: it is whole again all the same.
+    // The cache becomes current again even if nothing has changed.
     gate.cut();
     follower.until(&mut events, |f| f.states.last() == Some(&CacheState::MayBeStale)).await;
     gate.mend();
@@ -295,7 +296,7 @@ async fn a_cache_goes_from_server_to_server_as_they_are_killed() {
         trio.kill(id);
         for _ in 0..100 {
             let path = format!("/t/{}", random.next() % 20);
-            // Others of these may have been carried out, too: what counts is what is there in the end.
+            // A failed request may have been applied; only the final state matters.
             let _ = match random.next() % 3 {
                 0 => other.delete(&path, -1).await,
                 1 => other.create(&path, "new", CreateMode::Persistent).await.map(drop),
@@ -312,7 +313,7 @@ async fn a_cache_goes_from_server_to_server_as_they_are_killed() {
     trio.stop();
 }
 
-/// It may be created again between two looks of which one saw it gone: whatever is told of that, it must be followed on.
+/// A node may be recreated between two reads, one of which saw it missing. The cache must keep following it.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_server_without_persistent_watches_keeps_telling_of_what_came_back_at_once() {
     let (_scratch, server) = single("caches-back", "");
@@ -344,7 +345,7 @@ async fn a_server_without_persistent_watches_keeps_telling_of_what_came_back_at_
     }
 }
 
-/// One random change somewhere below `/t`; what it meets there does not matter.
+/// One random change below `/t`, which may fail.
 fn change(client: &Client, random: &mut Random) -> oxkeeper_client::Committing {
     let path = format!("/t/{}/{}", random.next() % 100, random.next() % 120);
     let data = random.next().to_string();

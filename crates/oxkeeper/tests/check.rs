@@ -1,4 +1,4 @@
-//! `oxkeeper check` on real files and beside running servers.
+//! `oxkeeper check` on real files, also while servers run.
 
 use crate::processes::*;
 use oxkeeper_client::CreateMode;

@@ -1,4 +1,4 @@
-//! The client on tokio against a real server: order of requests, views, watches as values and streams, and what an outage means to each.
+//! The async client against a real server: request order, chroot views, watches and streams, also across outages.
 
 use crate::processes::gate::*;
 use crate::processes::*;
@@ -28,7 +28,7 @@ async fn requests_are_in_line_from_the_call_that_makes_them() {
         versions.push(set.await.unwrap().version);
     }
     assert_eq!(versions, (1..=100).rev().collect::<Vec<_>>());
-    // One that nobody polls is carried out as well.
+    // A request is sent even if its future is never polled.
     drop(client.set("/a", "unpolled", -1));
     assert_eq!(client.get("/a").await.unwrap().0, b"unpolled");
     client.close().await.unwrap();
@@ -36,7 +36,7 @@ async fn requests_are_in_line_from_the_call_that_makes_them() {
     assert_eq!(client.current_state(), SessionState::Closed);
 }
 
-/// What it is given leaves when it is full or flushed, as under TLS.
+/// A transport that buffers output until it is full or flushed, as TLS does.
 struct KeepsBack;
 impl Transport for KeepsBack {
     fn connect<'a>(&'a self, host: &'a str, port: u16) -> Connecting<'a> {
@@ -92,7 +92,7 @@ async fn transactions_and_reads_of_several_nodes() {
     assert!(matches!(&answers[0], ReadAnswer::Data(data, _) if data == b"1"), "{answers:?}");
     assert!(matches!(&answers[1], ReadAnswer::Children(names) if names.contains(&"a".into())), "{answers:?}");
     assert_eq!(answers[2], ReadAnswer::Error(ErrorCode::NoNode.number()));
-    // A TTL and an ACL travel along.
+    // The node options are passed on.
     let options = NodeOptions::from(CreateMode::Persistent).acl(vec![Acl::new(Perms::READ, Id::anyone())]);
     client.transaction().create("/c", "", options.clone()).commit().await.unwrap();
     assert_eq!(client.get_acl("/c").await.unwrap().0, options.acl);
@@ -141,16 +141,16 @@ async fn a_stream_says_where_it_may_have_missed_something_and_only_there() {
     other.create("/a", "", CreateMode::Persistent).await.unwrap();
     let mut changes = client.watch("/").recursive().await.unwrap();
     client.sync("/").await.unwrap();
-    // Nothing happens while it is away: nothing is missed.
+    // No change during the outage, so no gap.
     gate.cut();
     let mut states = client.state();
     until(&mut states, SessionState::Disconnected).await;
     gate.mend();
-    // Behind the watches that are registered again: a change before them would be a gap.
+    // Waits until the watches are restored, because an earlier change would cause a gap.
     soon("connection", client.sync("/")).await.unwrap();
     other.set("/a", "1", -1).await.unwrap();
     assert_eq!(event(&mut changes).await, (EventType::NodeDataChanged, "/a".into()));
-    // One change is made while it is away.
+    // One change during the outage.
     gate.cut();
     until(&mut states, SessionState::Disconnected).await;
     other.set("/a", "2", -1).await.unwrap();
@@ -161,7 +161,7 @@ async fn a_stream_says_where_it_may_have_missed_something_and_only_there() {
     assert!(client.lives_until().unwrap() > Instant::now());
 }
 
-/// Takes events until one is this, or a gap stands for it.
+/// Reads events until the expected one or a gap arrives.
 async fn event_or_gap(stream: &mut oxkeeper_client::WatchStream, kind: EventType, path: &str) {
     loop {
         match soon(&format!("{kind:?} {path}"), stream.next()).await {
@@ -198,7 +198,7 @@ async fn streams_from_a_server_without_persistent_watches_miss_nothing_in_silenc
     event_or_gap(&mut all, NodeDeleted, "/r/y/z").await;
     other.create("/n", "", CreateMode::Persistent).await.unwrap();
     assert_eq!(event(&mut node).await, (NodeCreated, "/n".into()));
-    // Two changes while it is away: one event, and a gap for the other.
+    // Two changes during the outage: one event, and a gap for the other.
     gate.cut();
     let mut states = client.state();
     until(&mut states, SessionState::Disconnected).await;
@@ -208,7 +208,7 @@ async fn streams_from_a_server_without_persistent_watches_miss_nothing_in_silenc
     gate.mend();
     assert_eq!(event(&mut node).await, (NodeDataChanged, "/n".into()));
     assert_eq!(soon("gap", node.next()).await, Some(Watched::Gap));
-    // With the last stream and clone the session goes.
+    // Dropping the last stream and clone closes the session.
     client.create("/mine", "", CreateMode::Ephemeral).await.unwrap();
     let (_, gone) = other.exists_and_watch("/mine").await.unwrap();
     drop((node, list, all, states, client));
@@ -270,7 +270,7 @@ async fn all_events_of_a_session_come_in_order_and_before_the_answers_behind_the
     let app = client.at("/app").unwrap();
     let mut events = app.events();
     assert_eq!(events.try_next(), Some(Event::State(SessionState::Connected)));
-    // Nobody but the stream waits for this watch.
+    // Only the stream waits for this watch.
     client.call(call::get_data("/app", true)).await.unwrap();
     assert_eq!(app.watches_at("/").unwrap(), [WatchKind::Data]);
     app.set("/", "x", -1).await.unwrap();
@@ -298,7 +298,7 @@ async fn an_impatient_client_does_not_wait_for_servers_that_are_not_there() {
     gate.mend();
     soon("connection", client.connected()).await.unwrap();
     client.get("/a").await.unwrap();
-    // The session is left to the server, with what it holds.
+    // The session and its nodes stay on the server.
     client.abandon();
     assert_eq!(client.current_state(), SessionState::Closed);
     let other = connect(&format!("127.0.0.1:{}", server.port)).await;
@@ -343,7 +343,7 @@ async fn a_server_that_talks_nonsense_or_nothing_is_left_for_another() {
     let builder = Client::builder().in_order().session_timeout(Duration::from_secs(4)).connect_timeout(PATIENCE);
     let client = builder.connect(&servers).await.unwrap();
     client.create("/a", "", CreateMode::Persistent).await.unwrap();
-    // One deadline of one request: the server stands still.
+    // A request times out while the server is frozen.
     signal(&server.child, 19);
     eventually("the server stands still", || {
         let stat = std::fs::read_to_string(format!("/proc/{}/stat", server.child.id())).unwrap();

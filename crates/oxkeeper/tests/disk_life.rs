@@ -1,10 +1,10 @@
-//! What a running server does with its files as time goes by: snapshots that fail and are tried again, and old files that go.
+//! A running server's files over time: failed snapshots are retried, and old files are purged.
 
 use crate::processes::*;
 use oxkeeper_client::CreateMode;
 use std::path::Path;
 
-/// The file names of a data directory that begin so, in order.
+/// The sorted file names with this prefix.
 fn files(data: &Path, prefix: &str) -> Vec<String> {
     let entries = std::fs::read_dir(data.join("version-2")).unwrap().flatten();
     let mut names: Vec<String> = entries.map(|entry| entry.file_name().into_string().unwrap()).collect();
@@ -23,7 +23,7 @@ fn a_snapshot_that_fails_stops_nobody_and_is_tried_again() {
     let scratch = Scratch::new("failing-snapshots");
     let config = scratch.config("snapCount=20");
     let data = scratch.0.join("data");
-    // The tree does not fit into one file. The log does: it is begun anew for each snapshot, also for one that fails.
+    // The tree exceeds the file size limit. The log does not, because it rolls for each snapshot, even a failed one.
     let mut server = Single::of(with_small_files(&config, 1024));
     let client = server.client();
     let failed = |server: &Single| {
@@ -61,7 +61,7 @@ fn a_snapshot_that_fails_stops_nobody_and_is_tried_again() {
 #[test]
 fn a_running_server_purges_old_files_again_and_again() {
     let scratch = Scratch::new("purging");
-    // A unit of ours, which 3.10 has as well: a number alone is hours.
+    // ZooKeeper 3.10 accepts units too; a bare number is hours.
     let config = scratch.config("snapCount=4\nautopurge.snapRetainCount=3\nautopurge.purgeInterval=100ms");
     let data = scratch.0.join("data");
     let server = Single::start(&config);
@@ -79,7 +79,7 @@ fn a_running_server_purges_old_files_again_and_again() {
         });
     }
     let (_, stat) = client.get("/a", false).unwrap();
-    // The log that leads to the oldest of them is kept, and every later one.
+    // The log that covers the oldest snapshot is kept, and every later one.
     let number = |name: &str| i64::from_str_radix(name.rsplit_once('.').unwrap().1, 16).unwrap();
     eventually("what is to be kept is left", || {
         let (snapshots, logs) = (files(&data, "snapshot."), files(&data, "log."));
@@ -140,7 +140,7 @@ fn an_observer_with_sync_enabled_false_keeps_no_log_and_writes_no_snapshots() {
     let before = files(&trio.data(3), "snapshot.");
     assert!(files(&trio.data(3), "log.").is_empty());
 
-    // With another leader it goes on from what it has in memory.
+    // Under a new leader it continues from its in-memory state.
     trio.kill(leader);
     trio.start_again(leader);
     trio.wait_for_leader(2);
@@ -149,7 +149,7 @@ fn an_observer_with_sync_enabled_false_keeps_no_log_and_writes_no_snapshots() {
     assert!(files(&trio.data(3), "log.").is_empty());
     assert_eq!(files(&trio.data(3), "snapshot."), before, "nothing but what a leader has sent");
 
-    // And from its files after a restart, whatever they lack.
+    // It also recovers from its incomplete files after a restart.
     trio.kill(3);
     trio.start_again(3);
     observes(&trio);
@@ -174,14 +174,14 @@ fn a_start_writes_no_snapshot_of_a_short_log_and_one_of_a_log_that_is_due() {
     server.stop();
     Single::start(&scratch.config("snapCount=1000")).stop();
     assert_eq!(files(&data, "snapshot."), ["snapshot.0"]);
-    // What was replayed counts towards the next one.
+    // Replayed transactions count towards the next snapshot.
     let server = Single::start(&scratch.config("snapCount=20"));
     eventually("the log is not replayed for ever", || newest(&data) > 0);
     assert_eq!(server.client().children("/", false).unwrap().0.len(), 31);
     server.stop();
 }
 
-/// Nobody has a vote then, so there is no leader who could send anything.
+/// No member can vote, so no leader can repair them.
 #[test]
 fn three_members_that_have_each_lost_something_else_get_it_from_each_other() {
     repair_each_other(Trio::start("holes"));
@@ -217,7 +217,7 @@ fn repair_each_other(mut trio: Trio) {
         assert_eq!(tree(&client), written, "server {id}");
         assert!(files(&trio.data(id), "wounded").is_empty());
     }
-    // Two are a quorum, and may be quicker than the third.
+    // Two are a quorum, and may finish before the third.
     let helped = (1..=3).filter(|id| trio.log(*id).contains("are back in the log")).count();
     assert!(helped >= 2, "{}", trio.log(1));
     trio.stop();

@@ -1,4 +1,4 @@
-//! Three server processes, as operators run them: they elect, write, lose a leader to SIGKILL, and are one again.
+//! Three server processes elect a leader, write, lose the leader to SIGKILL, and converge.
 
 use crate::processes::*;
 use oxkeeper_client::CreateMode;
@@ -74,7 +74,7 @@ fn a_server_that_is_given_a_snapshot_shows_the_zxid_of_its_leader_though_nothing
     let (second, _) = ensemble.wait_for_leader(2);
     ensemble.start_again(first);
     ensemble.wait_for_leader(3);
-    // As scripts do that restart one server after the other.
+    // Rolling restart scripts compare these lines.
     let zxid = |id| ensemble.ask(id, "srvr").lines().find(|l| l.starts_with("Zxid: 0x")).unwrap_or("").to_owned();
     assert!(zxid(second).ends_with("00000000"), "leader at {}", zxid(second));
     eventually("the zxid of the leader", || zxid(first) == zxid(second));
@@ -91,7 +91,7 @@ fn without_a_quorum_nobody_is_served_and_commands_say_so() {
     eventually("it knows that it is alone", || ensemble.ask(alone, "srvr").contains("not currently serving"));
     assert_eq!(ensemble.ask(alone, "ruok"), "imok");
     assert_eq!(ensemble.ask(alone, "isro"), "null");
-    // A connection is taken, and closed when the client has said who it is.
+    // The connection is accepted, and closed after the client's handshake.
     let mut client = TcpStream::connect(("127.0.0.1", ensemble.port(alone))).unwrap();
     client.set_read_timeout(Some(Duration::from_secs(60))).unwrap();
     let handshake =
@@ -113,7 +113,7 @@ fn commands_and_the_log_say_who_leads_who_follows_and_who_is_in_sync() {
     let (follower, has) = (followers[0], |id, word: &str, line: &str| {
         eventually(&format!("{line:?} in {word} of {id}"), || ensemble.ask(id, word).lines().any(|l| l == line))
     });
-    // Before the first transaction a leader is at the beginning of its epoch, and whoever synchronised with it at nothing.
+    // Before the first transaction, the leader reports the start of its epoch and its followers report zero.
     let zxid = |id| ensemble.ask(id, "srvr").lines().find_map(|l| l.strip_prefix("Zxid: 0x")).unwrap_or("").to_owned();
     let began = zxid(leader);
     assert!(began.len() == 9 && began.ends_with("00000000"), "leader at {began}");

@@ -1,4 +1,4 @@
-//! What operators write into the configurations of an ensemble, as its servers obey it.
+//! The effects of an ensemble's configuration keys.
 
 use crate::processes::*;
 use oxkeeper_client::blocking::{Client, Options};
@@ -35,7 +35,7 @@ fn names_are_members_too_and_one_that_cannot_be_looked_up_is_a_server_that_is_do
     trio.stop();
 }
 
-/// The members stand in a file of their own, with the addresses for clients.
+/// Puts the membership, with client addresses, in a dynamic configuration file.
 fn with_dynamic_file(id: usize, text: &str, trio: &Trio) -> String {
     let file = trio.dir().join(format!("zoo{id}.cfg.dynamic"));
     let lines = (1..=3).map(|n| format!("server.{n}={};127.0.0.1:{}\n", trio.member(n), trio.port(n)));
@@ -58,7 +58,7 @@ fn members_stand_in_a_file_of_their_own_which_is_left_alone() {
     let (leader, _) = trio.wait_for_leader(3);
     assert_eq!(config_node(&trio.client(leader)), format!("{}version=0", listed(&trio)));
     trio.stop();
-    // Without reconfigEnabled nothing of it is written, as in the reference.
+    // As in ZooKeeper, nothing is rewritten without reconfigEnabled.
     let after: Vec<String> = (1..=3).map(|id| std::fs::read_to_string(trio.config(id)).unwrap()).collect();
     assert_eq!(after, before);
 }
@@ -92,7 +92,7 @@ fn with_reconfig_enabled_the_list_gets_a_version_and_a_file_that_the_next_start_
 #[test]
 fn a_member_with_several_addresses_is_reached_at_the_one_that_answers() {
     let mut trio = Trio::new("addresses", |id, text, _| {
-        // To the others: nobody is at 127.0.0.9.
+        // The other members get 127.0.0.9, where nothing listens.
         let own = format!("server.{id}=");
         let lines = text.lines().map(|line| match line.split_once("=127.0.0.1:") {
             Some((key, ports)) if key.starts_with("server.") && !line.starts_with(&own) => {
@@ -112,7 +112,7 @@ fn a_member_with_several_addresses_is_reached_at_the_one_that_answers() {
     trio.stop();
 }
 
-/// Every line of a member with `addresses` of the two ports in the place of its one address.
+/// Replaces the address in each server line with `addresses` of its two ports.
 fn with_addresses(text: &str, addresses: impl Fn(&str) -> String) -> String {
     let lines = text.lines().map(|line| match line.split_once("=127.0.0.1:") {
         Some((key, ports)) if key.starts_with("server.") => format!("{key}={}\n", addresses(ports)),
@@ -140,7 +140,7 @@ fn an_address_of_its_own_that_cannot_be_had_keeps_no_server_from_an_ensemble() {
 
 #[test]
 fn a_server_listens_at_all_its_addresses_and_is_found_at_each() {
-    // Of server 3 the others know one address each.
+    // Each of the others knows a different address of server 3.
     let mut trio = Trio::new("own-addresses", |id, text, trio| {
         let text = with_addresses(&text, |ports| format!("127.0.0.1:{ports}|127.0.0.2:{ports}"));
         let (first, second) = (trio.member(3), trio.member(3).replace("0.0.1", "0.0.2"));
@@ -156,7 +156,7 @@ fn a_server_listens_at_all_its_addresses_and_is_found_at_each() {
     trio.stop();
 }
 
-/// Takes connections that wait to be accepted until there is no room for more: whoever connects hears nothing.
+/// Fills the listener's backlog, so that further connects hang.
 fn swallow_connections(port: u16) -> (TcpListener, Vec<std::net::TcpStream>) {
     let listener = TcpListener::bind(("127.0.0.1", port)).unwrap();
     let address = listener.local_addr().unwrap();
@@ -173,7 +173,7 @@ fn an_address_that_swallows_what_is_sent_there_does_not_hold_up_the_dial_to_the_
     let mut trio = Trio::new("swallowed", |id, text, _| {
         let own = format!("server.{id}=127.0.0.1:");
         let text = text.replace(&own, &format!("server.{id}=127.0.0.9:"));
-        // To the others, at both; the one that swallows is the first.
+        // The others get both addresses, the hanging one first.
         with_addresses(&text, |ports| format!("127.0.0.1:{ports}|127.0.0.9:{ports}"))
     });
     let _swallowing: Vec<_> = (1..=3).map(|id| swallow_connections(trio.peer_port(id, false))).collect();
@@ -233,7 +233,7 @@ fn a_member_that_trusts_a_log_without_a_snapshot_writes_one_so_that_the_next_sta
     for id in 1..=3 {
         eventually("a snapshot of what the log holds", || !snapshots(&trio, id).is_empty());
     }
-    // The switch is taken out again, as its documentation asks for.
+    // Removes the setting again, as its documentation requires.
     for id in 1..=3 {
         trio.kill(id);
         std::fs::write(trio.config(id), &before[id - 1]).unwrap();
@@ -275,7 +275,7 @@ fn without_a_quorum_clients_that_only_read_are_served_where_that_is_enabled() {
     assert!(shell(&["create", "/b"]).ends_with("\nNot a read-only call: /b\n"));
     let patience = Duration::from_millis(500);
     assert!(connect(trio.port(alone), Options { connect_timeout: patience, ..Options::default() }).is_err());
-    // With a quorum, everybody is served again.
+    // With a quorum, all clients are served again.
     trio.start_again(leader);
     trio.wait_for_leader(2);
     trio.client(alone).create("/b", b"", CreateMode::Persistent).unwrap();
@@ -304,7 +304,7 @@ fn a_server_that_served_only_readers_comes_back_to_an_ensemble_that_has_had_writ
     assert_eq!(reader.get("/a", false).unwrap().0.as_deref(), Some(&b"old"[..]));
     let zxid = |id: usize| trio.ask(id, "srvr").lines().find(|line| line.starts_with("Zxid: ")).map(str::to_owned);
     assert_eq!(zxid(alone), before, "sessions that only read are no transactions");
-    // The others write while it takes no part in anything.
+    // The others write while it is frozen.
     trio.signal(alone, 19);
     trio.start_again(leader);
     trio.start_again(other);
@@ -315,7 +315,7 @@ fn a_server_that_served_only_readers_comes_back_to_an_ensemble_that_has_had_writ
     eventually("its reader sees what is new", || match reader.get("/a", false) {
         Ok((data, _)) => data.as_deref() == Some(b"new"),
         Err(_) => {
-            // A session that only read ends with its server's loneliness.
+            // A read-only session ends when its server rejoins the quorum.
             reader = connect(trio.port(alone), read_only()).unwrap();
             false
         }
@@ -351,7 +351,7 @@ fn the_leader_removes_empty_containers_and_old_nodes_everywhere_and_so_does_the_
         let left = tree(&reader);
         assert!(["/kept", "/kept/child", "/long"].iter().all(|path| left.contains_key(*path)), "{left:?}");
         ["/kept/child", "/kept", "/long"].iter().for_each(|path| {
-            // An empty container may be gone before we are.
+            // The empty container may already have been reaped.
             let _ = client.delete(path, -1);
         });
     };
@@ -416,7 +416,7 @@ fn with_eager_acl_checks_a_refused_write_takes_no_zxid_on_any_member() {
             owner.exists(path, false).unwrap().unwrap().czxid.0
         };
         for (at, stranger) in strangers.iter().enumerate() {
-            // It knows what the owner has done.
+            // Catches up with the owner's writes.
             stranger.sync("/").unwrap();
             let before = czxid(&format!("/before{at}"));
             let no_auth = |result: Result<(), ClientError>| {

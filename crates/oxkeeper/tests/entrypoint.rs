@@ -1,4 +1,4 @@
-//! The binary as the entry point of an image, below a directory instead of a container (`--root`).
+//! The binary as an image's entry point, in a directory instead of a container (`--root`).
 
 use crate::processes::{Scratch, Trio, eventually, free_ports, wait};
 use std::os::unix::fs::{MetadataExt, PermissionsExt, chown};
@@ -6,7 +6,7 @@ use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::{Child, Command, Output, Stdio};
 
-/// As the link of this name would be called, with no variables but these.
+/// Runs the binary under this link name, with only these variables.
 fn called_as(name: &str, variables: &[(&str, &str)], words: &[&str]) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_oxkeeper"));
     command.arg0(name).args(words).env_clear().env("PATH", std::env::var_os("PATH").unwrap()).stdin(Stdio::null());
@@ -27,7 +27,7 @@ fn read(root: &Path, path: &str) -> String {
     std::fs::read_to_string(root.join(path)).unwrap_or_else(|error| panic!("{path}: {error}"))
 }
 
-/// Starts a server as the link of this name would, with a program that every user may run, as in an image.
+/// Starts a server under this link name, from a copy that every user may run, as in an image.
 fn start(root: &Path, name: &str, variables: &[(&str, &str)], command: &[&str]) -> Child {
     let program = root.join("oxkeeper");
     std::fs::hard_link(env!("CARGO_BIN_EXE_oxkeeper"), &program)
@@ -52,7 +52,7 @@ fn files_are_written_for_any_command_and_only_if_they_are_missing() {
     assert!(zoo_cfg.starts_with(&head) && zoo_cfg.ends_with("\nserver.1=localhost:2888:3888;2181\n"), "{zoo_cfg}");
     assert_eq!(read(root, "data/myid"), "3\n");
     assert!(text(&first).contains(&format!("ZOOCFGDIR={}/conf\n", root.display())), "{}", text(&first));
-    // Nothing that is there changes.
+    // Existing files do not change.
     let second = entrypoint(root, &[("ZOO_MY_ID", "4"), ("ZOO_TICK_TIME", "600")], &["sh", "-c", "exit 7"]);
     assert_eq!(second.status.code(), Some(7), "the command has taken its place");
     assert_eq!((read(root, "conf/zoo.cfg"), read(root, "data/myid")), (zoo_cfg, "3\n".to_owned()));
@@ -74,7 +74,7 @@ fn hooks_set_variables_and_run_before_the_configuration_is_written() {
     let output = entrypoint(root, &variables, &["true"]);
     assert!(output.status.success(), "{}", text(&output));
     assert_eq!((read(root, "seen"), read(root, "data/myid")), ("42\n".to_owned(), "42\n".to_owned()));
-    // It fails now, as the configuration is there.
+    // The hook would fail if it ran again, but the configuration exists now.
     let output = entrypoint(root, &variables, &["true"]);
     assert!(!output.status.success() && text(&output).contains("20-see.sh"), "{}", text(&output));
 }
@@ -83,7 +83,7 @@ fn hooks_set_variables_and_run_before_the_configuration_is_written() {
 fn a_server_starts_from_a_configuration_in_the_spare_directory_and_is_healthy() {
     let scratch = Scratch::new("entrypoint-serves");
     let root = &scratch.0;
-    // Nobody can make a directory of a file, root neither.
+    // A file in the way also stops root.
     std::fs::write(root.join("conf"), "").unwrap();
     std::fs::create_dir_all(root.join("data/old")).unwrap();
     std::fs::create_dir(root.join("memory")).unwrap();

@@ -1,4 +1,5 @@
-//! `oxkeeper verify` foretells what a start then does, a start goes on where its own words say how, and hashes agree between servers and files.
+//! `oxkeeper verify` predicts the result of a start, a refused start advises an option that works, and hashes agree
+//! between servers and files.
 
 use crate::processes::{Scratch, Single, eventually, free_ports, server, signal, wait};
 use oxkeeper_client::CreateMode;
@@ -21,7 +22,7 @@ fn killed_server(scratch: &Scratch) -> PathBuf {
     let server = Single::start(&config);
     let client = server.client();
     let mut names: Vec<String> = Vec::new();
-    // Snapshots are written beside the requests: they come when they come.
+    // Snapshots are written in the background, so their timing varies.
     for n in 0.. {
         if names.len() > 3 {
             break;
@@ -53,7 +54,7 @@ fn restore(dir: &Path, files: &BTreeMap<PathBuf, Vec<u8>>) {
     files.iter().for_each(|(path, bytes)| std::fs::write(path, bytes).unwrap());
 }
 
-/// Where the records of a log end: its last byte that is not zero.
+/// The end of a log's records: its last non-zero byte.
 fn end(path: &Path) -> usize {
     std::fs::read(path).unwrap().iter().rposition(|byte| *byte != 0).unwrap() + 1
 }
@@ -64,7 +65,7 @@ fn change(path: &Path, change: impl FnOnce(&mut Vec<u8>)) {
     std::fs::write(path, bytes).unwrap();
 }
 
-/// Starts a server on the files and stops it; whether it served, and what it said.
+/// Starts and stops a server on the files. Returns whether it served, and its log.
 fn start(config: &Path, more: &[&str]) -> (bool, String) {
     let words = [more, &[config.to_str().unwrap()]].concat();
     let mut child = server(&words).spawn().unwrap();
@@ -117,7 +118,7 @@ fn the_verdict_is_what_a_start_then_does() {
         restore(&dir, &good);
         make();
         let before = contents(&dir);
-        // When it is looked at, then nothing is changed
+        // Verifying changes nothing.
         let found = oxkeeper(&["verify", config.to_str().unwrap()]);
         let report = text(&found.stdout);
         assert_eq!(found.status.code(), Some(expected), "{damage}: {report}{}", text(&found.stderr));
@@ -126,7 +127,7 @@ fn the_verdict_is_what_a_start_then_does() {
         let as_json = text(&oxkeeper(&["verify", "--json", data.to_str().unwrap()]).stdout);
         let verdict = ["fine", "repairable", "lost"][expected as usize];
         assert!(as_json.contains(&format!("\"verdict\": \"{verdict}\"")), "{damage}: {as_json}");
-        // And a start does as was said, and says the same
+        // The start behaves as predicted, with the same message.
         let (served, said) = start(&config, &[]);
         assert_eq!(served, expected < 2, "{damage}: {said}");
         let foretold = report
@@ -140,7 +141,7 @@ fn the_verdict_is_what_a_start_then_does() {
 
 #[test]
 fn a_refused_start_goes_on_with_the_option_that_it_names_and_nothing_is_gone() {
-    // Given a log with a damaged record in its middle
+    // A log with a corrupt record in the middle.
     let scratch = Scratch::new("accepted");
     let config = killed_server(&scratch);
     let dir = scratch.0.join("data/version-2");
@@ -148,12 +149,12 @@ fn a_refused_start_goes_on_with_the_option_that_it_names_and_nothing_is_gone() {
     let middle = end(&last_log) / 2;
     change(&last_log, |bytes| bytes[middle] ^= 1);
     let damaged = std::fs::read(&last_log).unwrap();
-    // When a start is refused
+    // The start is refused.
     let (served, said) = start(&config, &[]);
     assert!(!served, "{said}");
     let named = said.split("oxkeeper resolve --keep ").nth(1).and_then(|rest| rest.split(' ').next());
     let words = ["--accept-data-loss-after", named.expect("it names the zxid")];
-    // Then another zxid is refused as well, and the one it names is taken
+    // Only the zxid that the message names is accepted.
     let (served, other) = start(&config, &[words[0], "0x1"]);
     assert!(!served && other.contains("Nothing was changed"), "{other}");
     assert!(std::fs::read(&last_log).unwrap() == damaged);
@@ -162,7 +163,7 @@ fn a_refused_start_goes_on_with_the_option_that_it_names_and_nothing_is_gone() {
     let aside = dir.join(format!("lost-after-{}", &words[1][2..]));
     assert!(std::fs::read(aside.join(last_log.file_name().unwrap())).unwrap() == damaged, "what was there is aside");
     assert!(said.contains("recovered") && said.contains(aside.to_str().unwrap()), "{said}");
-    // And later starts need nothing
+    // Later starts need no option.
     assert!(start(&config, &[]).0);
     assert_eq!(oxkeeper(&["verify", config.to_str().unwrap()]).status.code(), Some(0));
 }
@@ -175,7 +176,7 @@ fn the_hash_is_the_same_from_a_server_and_from_its_files() {
     (0..300).for_each(|n| drop(client.create(&format!("/n{n}"), "data", CreateMode::Persistent).unwrap()));
     let (address, data) = (format!("127.0.0.1:{}", server.port), scratch.0.join("data"));
     let data = data.to_str().unwrap();
-    // Given a running server, then it tells the same as its files, at the latest zxid that it can tell
+    // A running server has the same hash as its files, at the latest zxid for which it has one.
     let mut both = oxkeeper(&["hash", &address, data]);
     eventually("the last transaction is written", || {
         both = oxkeeper(&["hash", &address, data]);
@@ -184,10 +185,10 @@ fn the_hash_is_the_same_from_a_server_and_from_its_files() {
     let said = text(&both.stdout);
     let hashes: Vec<&str> = said.lines().map(|line| line.split("  ").next().unwrap()).collect();
     assert!(hashes.len() == 2 && hashes[0] == hashes[1] && hashes[0].starts_with("100: "), "{said}");
-    // And so at an earlier one, but not at one that the server did not keep
+    // An earlier zxid works too, unless the server no longer has it.
     assert_eq!(oxkeeper(&["hash", "--at", "0x80", &address, data]).status.code(), Some(0));
     assert_eq!(oxkeeper(&["hash", "--at", "0x81", &address]).status.code(), Some(3));
-    // When something else is in the files, then the hashes differ
+    // Different files have a different hash.
     client.create("/more", "", CreateMode::Persistent).unwrap();
     let other = Scratch::new("hashes-other");
     let server = Single::start(&other.config(""));
@@ -195,7 +196,7 @@ fn the_hash_is_the_same_from_a_server_and_from_its_files() {
     (0..300).for_each(|n| drop(client.create(&format!("/m{n}"), "data", CreateMode::Persistent).unwrap()));
     let differing = oxkeeper(&["hash", &address, other.0.join("data").to_str().unwrap()]);
     assert_eq!(differing.status.code(), Some(1), "{}", text(&differing.stdout));
-    // A server that runs is checked without harm to it
+    // Verifying does not disturb a running server.
     let checked = oxkeeper(&["verify", data]);
     assert_eq!(checked.status.code(), Some(0), "{}", text(&checked.stdout));
     assert!(text(&checked.stdout).contains("A server is using these files"));

@@ -1,7 +1,9 @@
-//! The tools for files print, answer and leave behind what the reference's do, on whole, torn and damaged files of both servers.
+//! The file tools match ZooKeeper's output, exit codes and resulting files, on intact, torn and corrupt files of both
+//! servers.
 //!
-//! `golden/tools.txt` has what the classes of 3.9.5 did. With OXKEEPER_TOOLS_JAVA set to their class path they are asked again, and
-//! must do the same; with OXKEEPER_TOOLS_RECORD=yes besides, files of our own server are made anew, and what Java does is written down.
+//! `golden/tools.txt` records what 3.9.5's classes did. With OXKEEPER_TOOLS_JAVA set to their class path, they are run
+//! again and must match. With OXKEEPER_TOOLS_RECORD=yes as well, Oxkeeper's files are regenerated and the record is
+//! rewritten.
 
 use crate::processes::{Scratch, Single, eventually};
 use oxkeeper_client::blocking::Client;
@@ -26,8 +28,8 @@ const CLASSES: &[(&str, &str)] = &[
     ("log-chopper", "util.LogChopper"),
 ];
 
-/// A command in a directory with copies of the files that its words name. Behind a name may stand what is done to the copy: `-N` cuts
-/// off N bytes, `^N` flips a bit of the byte at N, `0N` cuts at N and fills with zeros.
+/// Each command runs in a directory with copies of the files that it names. A suffix modifies the copy: `-N` removes
+/// the last N bytes, `^N` flips a bit of byte N, and `0N` zeroes everything from byte N.
 const CASES: &[&str] = &[
     "zkTxnLogToolkit.sh",
     "zkTxnLogToolkit.sh -h",
@@ -128,8 +130,8 @@ fn the_tools_do_what_the_references_do() {
     assert!(wrong.is_empty(), "{wrong}");
 }
 
-/// Runs a command in a directory of its own: what it printed, its exit code, and the files that it left.
-/// `traced`: whether the errors are a trace of Java's, where that is known.
+/// Runs a command in its own directory, and returns its output, exit code and resulting files. `traced` is whether Java
+/// prints a stack trace, if that is known.
 fn play(dir: &Path, case: &str, java: Option<&str>, traced: Option<bool>) -> String {
     std::fs::create_dir_all(dir).unwrap();
     let (line, input) = case.split_once(" < ").unwrap_or((case, ""));
@@ -146,16 +148,16 @@ fn play(dir: &Path, case: &str, java: Option<&str>, traced: Option<bool>) -> Str
     let mut command = command(dir, &words[0], java);
     command.args(&words[1..]).current_dir(dir).env("TZ", "UTC").env("LC_ALL", "C.UTF-8");
     let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
-    // It may have ended without reading.
+    // It may have exited without reading.
     let _ = child.stdin.take().unwrap().write_all(input.replace("\\n", "\n").as_bytes());
     let Output { status, stdout, stderr } = child.wait_with_output().unwrap();
-    // Parts of a multi are shown as they are, with their zeros.
+    // Parts of a multi are printed raw, including zero bytes.
     let mut text = steady(&String::from_utf8(stdout).unwrap()).replace('\0', "\\0");
     let said = String::from_utf8_lossy(&stderr);
-    // Ours says on damaged files what Java's does not look at.
+    // Oxkeeper warns of corruption that Java does not check for.
     let is_extra = |line: &str| line.starts_with("SLF4J") || line.starts_with("warning: the output may be wrong");
     let said: Vec<&str> = said.lines().filter(|line| !is_extra(line)).collect();
-    // A trace of Java's, and our line in its place, are for people: it matters that there is something.
+    // Java's stack trace and Oxkeeper's message differ, so only their presence is compared.
     let is_traced = traced.unwrap_or_else(|| said.iter().any(|line| line.starts_with("Exception in thread")));
     let said = if is_traced && !said.is_empty() { TRACED.to_owned() } else { said.join("\n") };
     let said = said.replace(dir.to_str().unwrap(), "DIR");
@@ -173,7 +175,7 @@ fn play(dir: &Path, case: &str, java: Option<&str>, traced: Option<bool>) -> Str
     text
 }
 
-/// Stands in the record for a trace.
+/// Replaces a stack trace in the record.
 const TRACED: &str = "(why)";
 
 fn command(dir: &Path, tool: &str, java: Option<&str>) -> Command {
@@ -195,7 +197,7 @@ fn command(dir: &Path, tool: &str, java: Option<&str>) -> Command {
     Command::new(link)
 }
 
-/// Copies a file and does to the copy what stands behind its name.
+/// Copies a file, and applies the modification in its suffix.
 fn put(dir: &Path, what: &str) -> String {
     let (file, change) = what.split_once(' ').unwrap_or((what, ""));
     let source = match file.strip_prefix("ours/") {
@@ -211,13 +213,13 @@ fn put(dir: &Path, what: &str) -> String {
         _ => {}
     }
     let name = source.file_name().unwrap().to_str().unwrap().to_owned();
-    // The tools tell a snapshot's zxid and packing from its name.
+    // The tools derive a snapshot's zxid and compression from its name.
     let name = if name == "snapshot.gz" { "snapshot.99.gz".to_owned() } else { name };
     std::fs::write(dir.join(&name), bytes).unwrap();
     name
 }
 
-/// Without what differs from run to run: how long something took, and the moment of a JSON report.
+/// Removes what varies between runs: durations, and the timestamp of a JSON report.
 fn steady(text: &str) -> String {
     let line = |line: &str| match line.split_once("\"timestamp\":") {
         Some((before, behind)) => {
@@ -236,7 +238,8 @@ fn sum(bytes: &[u8]) -> u64 {
     bytes.iter().fold(0xcbf2_9ce4_8422_2325, |sum, byte| (sum ^ u64::from(*byte)).wrapping_mul(0x100_0000_01b3))
 }
 
-/// A log and a snapshot of our own server, with every kind of transaction, and children enough for the order of Java's tables to show.
+/// Writes a log and a snapshot with every kind of transaction, and enough children to show the order of Java's hash
+/// tables.
 fn write_own_files(scratch: &Scratch) {
     let server =
         Single::start(&scratch.config("snapCount=200\nsnapshot.compression.method=gz\nextendedTypesEnabled=true"));
@@ -281,7 +284,7 @@ fn write_own_files(scratch: &Scratch) {
     std::fs::write(Path::new(OWN_FILES).join("log.1"), log).unwrap();
 }
 
-/// The reference says that it failed (TL082).
+/// ZooKeeper reports a failure here (TL082).
 #[test]
 fn a_log_that_is_chopped_at_its_last_transaction_is_whole() {
     let scratch = Scratch::new("file-chop");
@@ -296,7 +299,7 @@ fn a_log_that_is_chopped_at_its_last_transaction_is_whole() {
 
 #[test]
 fn cleanup_removes_what_the_references_removes_and_says_so() {
-    // Given five snapshots with their logs
+    // Five snapshots with their logs.
     let scratch = Scratch::new("file-cleanup");
     let java = std::env::var("OXKEEPER_TOOLS_JAVA").ok();
     for classes in [None].into_iter().chain(java.map(Some)) {
@@ -312,7 +315,7 @@ fn cleanup_removes_what_the_references_removes_and_says_so() {
             }
         }
         std::fs::write(dir.join("zoo.cfg"), format!("dataDir={}\n", dir.join("data").display())).unwrap();
-        // When three are to be kept
+        // Three are kept.
         let mut command = match &classes {
             Some(classes) => {
                 let mut command = Command::new("java");
@@ -323,7 +326,7 @@ fn cleanup_removes_what_the_references_removes_and_says_so() {
         };
         let output =
             command.args(["-n", "3"]).env("ZOOCFGDIR", &dir).env("TZ", "UTC").env("LC_ALL", "C.UTF-8").output();
-        // Then the two others go, and the log before the last that reaches into it stays
+        // The other two are removed. The log that covers the oldest kept snapshot stays.
         let output = output.unwrap();
         let said = String::from_utf8(output.stdout).unwrap().replace(data.to_str().unwrap(), "DIR");
         let mut said: Vec<&str> = said.lines().collect();
@@ -339,7 +342,7 @@ fn cleanup_removes_what_the_references_removes_and_says_so() {
         left.sort_unstable();
         assert_eq!(left, ["log.11", "log.9", "log.d", "snapshot.11", "snapshot.9", "snapshot.d"]);
     }
-    // And a dataLogDir of its own counts
+    // A separate dataLogDir is purged too.
     let dir = scratch.0.join("apart");
     std::fs::create_dir_all(&dir).unwrap();
     std::fs::write(dir.join("zoo.cfg"), "dataLogDir=/nowhere\ndataDir=/\n").unwrap();

@@ -13,7 +13,7 @@ use std::process::Command;
 const IN_NAMESPACE: &str = "OXKEEPER_TEST_OWN_MOUNTS";
 const VOLUME_MIB: usize = 16;
 const VALUE_BYTES: usize = 50_000;
-/// So many writes fill a volume.
+/// This many writes fill a volume.
 const WRITES_PER_VOLUME: usize = (VOLUME_MIB << 20) / VALUE_BYTES;
 
 fn with_own_mounts(test: fn()) {

@@ -1,5 +1,5 @@
-//! Nodes that are kept there, groups of members, and services that are found, against a real server: through deletions, outages and the
-//! end of sessions.
+//! Persistent nodes, group membership and service discovery against a real server, through deletions, outages and
+//! session expiry.
 
 use crate::processes::gate::*;
 use crate::processes::*;
@@ -15,7 +15,7 @@ async fn direct(server: &Single) -> Client {
     connect(&format!("127.0.0.1:{}", server.port)).await
 }
 
-/// With a session that ends four seconds after the last word of its client: soon, and not because the machine is slow.
+/// A four-second session: it expires soon, but not merely because the machine is slow.
 async fn short_lived(address: &str) -> Client {
     let builder = Client::builder().session_timeout(Duration::from_secs(4)).request_timeout(PATIENCE);
     builder.connect(address).await.unwrap()
@@ -61,7 +61,7 @@ async fn a_kept_node_comes_back_with_its_data_until_it_is_closed() {
     assert_eq!((data(&other, full).await, node.state()), (Some(b"4".to_vec()), NodeState::There));
     soon("deletion", node.close()).await.unwrap();
     assert_eq!(other.exists(full).await.unwrap(), None);
-    // Dropped, it goes, too.
+    // Dropping it deletes the node too.
     let node = PersistentNode::start(&app, "/other", "", CreateMode::Persistent);
     soon("creation", node.created()).await.unwrap();
     drop(node);
@@ -103,12 +103,12 @@ async fn a_node_whose_creation_was_not_answered_is_found_and_one_that_comes_late
     gate.cut();
     gate.mend();
     assert_eq!(soon("creation", node.created()).await.unwrap(), due);
-    // As if the server had taken another request for it from the connection that was lost.
+    // Simulates a second create that the server received on the lost connection.
     let name = due.strip_suffix("0000000000").unwrap();
     let late = client.create(name, "x", CreateMode::EphemeralSequential).await.unwrap().0;
     in_time("removal of the late one", async || other.exists(&late).await.unwrap().is_none()).await;
     assert_eq!(node.state(), NodeState::There);
-    // Nor is one left of which nobody wants to know any more before it is answered.
+    // A create that is abandoned before its response leaves no node either.
     gate.mute();
     let unwanted = PersistentNode::start_protected(&client, "/line/m-", "x", CreateMode::PersistentSequential);
     in_time("creation", async || line().await.len() == 2).await;
@@ -140,7 +140,7 @@ async fn an_outage_is_told_and_what_was_deleted_meanwhile_comes_back() {
     let node = soon("write", setting).await.unwrap();
     assert_eq!(data(&other, "/node").await.unwrap(), b"2");
     assert!(before < other.exists("/node").await.unwrap().unwrap().czxid);
-    // Somebody else's data stays until the next outage: ours is written whenever the connection is back.
+    // Another client's data stays until the next reconnect, which rewrites the node.
     other.set("/node", "theirs", -1).await.unwrap();
     gate.cut();
     comes(&mut states, &NodeState::MayBeGone).await;
@@ -160,7 +160,7 @@ async fn a_kept_node_ends_with_its_session_and_a_new_one_waits_for_the_old() {
     let old = PersistentNode::start(&client, "/node", "old", CreateMode::Ephemeral);
     let mut states = old.states();
     comes(&mut states, &NodeState::There).await;
-    // The next run of the same program comes before the session of the former one has ended.
+    // A restarted program begins before its previous session has expired.
     let new = PersistentNode::start(&other, "/node", "new", CreateMode::Ephemeral);
     let mut new_states = new.states();
     comes(&mut new_states, &NodeState::OfAnother).await;
@@ -298,7 +298,7 @@ async fn services_are_registered_found_changed_and_taken_away() {
     let of_another = registrations[0].update(web("id-1", ServiceType::Dynamic)).await.unwrap_err();
     assert!(matches!(of_another, DiscoveryError::OtherInstance { .. }), "{of_another}");
 
-    // What an earlier run has left is replaced, not waited for.
+    // A node left by an earlier run is replaced at once.
     other.create("/services/web/again", "old", CreateMode::Ephemeral).await.unwrap();
     let again = discovery.register(web("again", ServiceType::Dynamic)).await.unwrap();
     assert_eq!(again.state(), NodeState::There);

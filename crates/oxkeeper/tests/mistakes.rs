@@ -53,7 +53,7 @@ impl Ensemble {
         ids.iter().for_each(|id| self.trio.kill(*id));
     }
 
-    /// Waits until so many servers serve, and creates a node.
+    /// Waits until `serving` servers serve, and creates a node.
     pub fn create(&self, serving: usize, path: &str) {
         let (leader, _) = self.wait_for_leader(serving);
         self.client(leader).create(path, b"", CreateMode::Persistent).unwrap();

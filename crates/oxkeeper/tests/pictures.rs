@@ -1,5 +1,6 @@
-//! The pictures of the guide, made from real sessions of the shell. `OXKEEPER_PICTURES=yes cargo test -p oxkeeper --test process pictures` writes them
-//! to `docs/pictures`; otherwise they are made all the same, and dropped.
+//! Renders the guide's pictures from real shell sessions.
+//! `OXKEEPER_PICTURES=yes cargo test -p oxkeeper --test process pictures` writes them to `docs/pictures`; otherwise
+//! they are discarded.
 
 use crate::processes::picture::svg;
 use crate::processes::shell::shell;
@@ -65,7 +66,7 @@ fn the_shell_in_action() {
     window.shows("(CONNECTED) 2]");
     window.types("diff -u /app /next\r");
     window.shows("(CONNECTED) 3]");
-    // The second key shows what there is, and one more letter is enough.
+    // The second Tab lists the candidates, and one more letter selects one.
     window.types("get /app/config/\t\t");
     window.shows("database  timeout");
     window.types("d\t");
@@ -96,7 +97,7 @@ fn three_servers_at_work() {
                 }
             });
         }
-        // Also when a check fails: the scope waits for the clients.
+        // Stops the clients even if a check fails, because the scope waits for them.
         struct Over<'a>(&'a AtomicBool);
         impl Drop for Over<'_> {
             fn drop(&mut self) {

@@ -1,4 +1,4 @@
-//! Barriers and queues against a real server: who waits and who passes, every item once, and what an outage means to them.
+//! Barriers and queues against a real server: waiting, exactly-once delivery, and outages.
 
 use crate::processes::gate::*;
 use crate::processes::*;
@@ -31,7 +31,7 @@ async fn a_barrier_holds_everybody_until_it_is_removed() {
         let barrier = Barrier::new(&other, "/deep/barrier");
         waiting.spawn(async move { barrier.wait().await });
     }
-    // A write is answered after what the others had asked before it.
+    // The sync completes after the requests that the others sent earlier.
     other.sync("/").await.unwrap();
     assert!(waiting.try_join_next().is_none());
     barrier.remove().await.unwrap();

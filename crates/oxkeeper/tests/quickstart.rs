@@ -15,12 +15,12 @@ fn quickstart(dir: &Path, servers: u16, base: u16) -> Child {
     command.spawn().unwrap()
 }
 
-/// Where clients connect; the ports between servers stand 700 and 1700 above.
+/// The first client port. The peer ports are 700 and 1700 higher.
 fn base(servers: u16) -> u16 {
     free_base(&(0..servers).flat_map(|n| [n, 700 + n, 1700 + n, 2700 + n]).collect::<Vec<_>>())
 }
 
-/// Reads its output on, up to a line with `text`.
+/// Reads the output up to a line with `text`.
 fn read_until(lines: &mut impl Iterator<Item = String>, text: &str) -> Vec<String> {
     let mut read = Vec::new();
     for line in lines {
@@ -59,7 +59,7 @@ fn it_starts_three_servers_says_how_to_go_on_and_keeps_the_data() {
     let client = Client::connect(&connect, Options::default()).unwrap();
     client.create("/kept", b"yes", CreateMode::Persistent).unwrap();
     client.close().unwrap();
-    // One ends: that is said, and it is not started again.
+    // A server that exits is reported, and not restarted.
     let victim = victim_of(&child);
     assert!(Command::new("kill").args(["-9", &victim]).status().unwrap().success());
     read_until(&mut lines, "was killed (signal: 9");

@@ -1,4 +1,5 @@
-//! Two real servers, one of them the leader, and a third member that the test plays: what it may say, and how long it may take.
+//! Two real servers, one of them the leader, and a scripted third member: what the leader accepts from it, and its
+//! timeouts.
 
 use crate::processes::*;
 use crate::scripted::*;
@@ -9,10 +10,10 @@ use oxkeeper_proto::quorum::{LearnerInfo, Packet};
 use oxkeeper_types::{Epoch, ServerId, Zxid};
 use std::time::{Duration, Instant};
 
-/// Nothing may take so many ticks in a test.
+/// More ticks than any test takes.
 const FOR_EVER: u32 = 1_000_000;
 
-/// Servers 1 and 2 of three; member 3 is played.
+/// Servers 1 and 2 of three; member 3 is scripted.
 struct Pair {
     trio: Trio,
     leader: usize,
@@ -44,7 +45,7 @@ impl Pair {
     fn port(&self) -> u16 {
         self.trio.peer_port(self.leader, false)
     }
-    /// Why the leader has ended this connection, as often as it says so.
+    /// The reasons that the leader has logged for closing this connection.
     fn said_of(&self, link: &Link) -> Vec<String> {
         let (log, address) = (self.trio.log(self.leader), link.address().to_string());
         let other = ["connected as a learner", "sent a snapshot of"];
@@ -70,7 +71,7 @@ fn a_follower_that_falls_silent_is_dropped_after_sync_limit_while_the_others_are
     let client = pair.trio.client(pair.follower);
     let (before, start) = (epoch(&client), Instant::now());
     let (mut silent, _) = Link::in_sync(pair.port(), SCRIPTED as i64);
-    // Another one answers, and has nothing on its disk: it is in no list, and the same holds for it.
+    // The same applies to a non-member that responds to pings but logs nothing.
     let (mut idle, _) = Link::in_sync(pair.port(), 99);
     std::thread::scope(|scope| {
         let silent = scope.spawn(|| {
@@ -151,7 +152,7 @@ fn a_learner_that_reads_its_snapshot_for_longer_than_init_limit_is_kept() {
     // The leader rightly drops a learner that a busy machine stalls for initLimit. One that limited the whole transfer
     // would fail every attempt.
     eventually("a slow learner is kept", || synchronise_slowly(pair.port()).is_some());
-    // One that does not read at all is closed.
+    // A learner that reads nothing is disconnected.
     let start = Instant::now();
     let (stuck, _) = Link::discover(pair.port(), 99, Zxid::ZERO);
     let closed =
@@ -163,7 +164,7 @@ fn a_learner_that_reads_its_snapshot_for_longer_than_init_limit_is_kept() {
 
 #[test]
 fn a_learner_that_tells_its_id_and_its_version_alone_is_taken() {
-    // As servers before 3.5, which knew of no versions of the list of members.
+    // Like servers before 3.5, which send no membership version.
     let mut pair = Pair::start("short-introduction", 2000, 10, 5, "");
     let mut short = (SCRIPTED as i64).to_be_bytes().to_vec();
     short.extend_from_slice(&0x1_0000_i32.to_be_bytes());
@@ -181,7 +182,7 @@ fn a_learner_that_tells_its_id_and_its_version_alone_is_taken() {
 const REQUEST_BYTES_MAX: usize = 100_000;
 const EXTRA_BYTES: usize = 20_000;
 
-/// What is refused, with a part of the reason.
+/// Rejected packets, each with part of the logged reason.
 fn refused(leader: usize) -> Vec<(&'static str, Bytes)> {
     let us = info(SCRIPTED as i64);
     let hello = |accepted, info| {
@@ -197,7 +198,7 @@ fn refused(leader: usize) -> Vec<(&'static str, Bytes)> {
             hello(0, LearnerInfo { config_version: Zxid(1 << 32), ..us }),
         ),
         ("or later, got 0xffff", hello(0, LearnerInfo { protocol_version: 0xffff, ..us })),
-        // Of servers before 3.4: an id alone, and nothing at all.
+        // Servers before 3.4 send only an ID, or no data.
         ("or later, got 0x0", raw_packet(11, 0, Some(&id))),
         ("or later, got 0x0", raw_packet(11, 0, None)),
         ("expected an epoch from 0, got -1", hello(-1, us)),
@@ -218,7 +219,7 @@ fn introductions_that_cannot_be_are_refused_with_one_reason_each_and_cost_the_ot
     let before = epoch(&client);
     for (reason, bytes) in refused(pair.leader) {
         let mut link = Link::dial(pair.port());
-        // What is too long is refused before all of it has come.
+        // An oversized packet is rejected before all of it has arrived.
         let sent = link.try_send_bytes(&bytes);
         if sent && reason.contains("closed by the peer") {
             link.end_sending();
@@ -227,7 +228,7 @@ fn introductions_that_cannot_be_are_refused_with_one_reason_each_and_cost_the_ot
         pair.wait_reason(&link, reason);
         client.set("/", b"on", -1).unwrap();
     }
-    // As long as it may be, and as short: with an id and a version.
+    // The longest and the shortest valid data, with an ID and a version.
     let mut data = [&(SCRIPTED as i64).to_be_bytes()[..], &0x1_0000i32.to_be_bytes()].concat();
     let mut link = Link::dial(pair.port());
     link.send_bytes(&raw_packet(11, 0, Some(&data)));
@@ -254,7 +255,7 @@ fn a_learner_that_is_in_no_list_is_given_everything_and_counts_for_nothing() {
     let (mut stranger, _) = Link::in_sync(pair.port(), 99);
     client.create("/a", b"", CreateMode::Persistent).unwrap();
     while stranger.next().expect("it is served").name() != "COMMIT" {}
-    // A leader with a stranger is alone.
+    // A non-member does not count for the quorum.
     pair.trio.kill(pair.follower);
     stranger.closed();
     eventually("it leads nobody", || pair.trio.ask(pair.leader, "srvr").contains("not currently serving"));
@@ -302,7 +303,7 @@ fn a_member_whose_election_port_takes_no_connection_keeps_nobody_and_is_given_up
     pair.trio.stop();
 }
 
-/// How a learner with this last zxid is brought up to date: the first packet, and the zxids of the proposals behind it.
+/// How a learner with this last zxid is synchronised: the first packet, and the zxids of the proposals after it.
 fn plan(pair: &Pair, last: Zxid) -> (Packet, Vec<Zxid>) {
     let (mut link, _) = Link::discover(pair.port(), SCRIPTED as i64, last);
     let history = link.history();
@@ -318,14 +319,14 @@ fn plan(pair: &Pair, last: Zxid) -> (Packet, Vec<Zxid>) {
     (history[0].clone(), proposed)
 }
 
-/// Two epochs, with this many transactions in the second; the last zxids of both.
+/// Writes in two epochs, and returns the last zxid of each.
 fn two_epochs(pair: &mut Pair) -> (Zxid, Zxid) {
     let write = |pair: &Pair, name: &str, count: usize| -> Zxid {
         let client = pair.trio.client(pair.leader);
         for n in 0..count {
             client.create(&format!("/{name}{n}"), [7; 100], CreateMode::Persistent).unwrap();
         }
-        // Nothing is written behind that.
+        // This is the last transaction.
         client.close().unwrap();
         let text = pair.trio.ask(pair.leader, "srvr");
         let zxid = text.lines().find_map(|line| line.strip_prefix("Zxid: 0x")).unwrap();
@@ -350,13 +351,13 @@ fn learners_get_what_they_lack_from_memory_and_a_snapshot_where_the_log_is_longe
     let diff = Packet::Diff { zxid: last };
     assert_eq!(plan(&pair, last), (diff.clone(), vec![]));
     assert_eq!(plan(&pair, Zxid::new(new, 2)), (diff.clone(), counters(new, 3..=4)));
-    // No transaction has this zxid: an epoch begins with it.
+    // No transaction has the zxid that begins an epoch.
     assert_eq!(plan(&pair, Zxid::new(new, 0)), (diff.clone(), counters(new, 1..=4)));
     let all = [counters(old, 21..=22), counters(new, 1..=4)].concat();
     assert_eq!(plan(&pair, Zxid::new(old, 20)), (diff, all), "just before what is in memory");
     assert_eq!(plan(&pair, Zxid::new(new, 9)), (Packet::Trunc { zxid: last }, vec![]), "ahead of all");
     let snapshot = (Packet::Snap { zxid: last }, vec![]);
-    // A tail that nobody else has, in an earlier epoch; before what is in memory; nothing at all; a server that trusts no data.
+    // A divergent tail in an earlier epoch; a zxid before the in-memory history; no data; untrusted data.
     for lacking in [Zxid::new(old, 30), Zxid::new(old, 5), Zxid::ZERO, Zxid::NONE] {
         assert_eq!(plan(&pair, lacking), snapshot, "{lacking}");
     }
@@ -369,7 +370,7 @@ fn learners_get_what_they_lack_from_the_log_on_disk_where_that_is_short_enough_a
     let (first, last) = two_epochs(&mut pair);
     let all = [counters(first.epoch(), 6..=22), counters(last.epoch(), 1..=4)].concat();
     assert_eq!(plan(&pair, Zxid::new(first.epoch(), 5)), (Packet::Diff { zxid: last }, all));
-    // Of another history: the log does not go on from there.
+    // A zxid from another history, which the log does not contain.
     assert_eq!(plan(&pair, Zxid(7)), (Packet::Snap { zxid: last }, vec![]));
     pair.trio.stop();
 }

@@ -16,7 +16,7 @@ QuorumLearner { org.apache.zookeeper.server.auth.DigestLoginModule required user
 Wrong { org.apache.zookeeper.server.auth.DigestLoginModule required username="zk" password="hunter3"; };
 "#;
 
-/// Starts an ensemble that has completed so many steps of enabling SASL.
+/// Starts an ensemble that has completed `steps` steps of enabling SASL.
 pub fn start(name: &str, steps: usize) -> Trio {
     let mut trio = Trio::new(name, |_, text, trio| {
         let jaas = trio.dir().join("jaas.conf");

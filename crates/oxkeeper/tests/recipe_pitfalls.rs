@@ -15,13 +15,13 @@ async fn to(server: &Single) -> Client {
     connect(&format!("127.0.0.1:{}", server.port)).await
 }
 
-/// A client behind a gate, whose session is short.
+/// A client with a short session, connected through a gate.
 async fn through(gate: &Gate) -> Client {
     let builder = Client::builder().session_timeout(Duration::from_secs(1)).request_timeout(PATIENCE);
     builder.connect_timeout(PATIENCE).connect(&gate.address()).await.unwrap()
 }
 
-/// Until the server holds this many watches.
+/// Waits until the server holds this many watches.
 async fn watches_are(server: &Single, count: u64) {
     let said = format!("Total watches:{count}\n");
     soon("count of watches", async {
@@ -32,7 +32,8 @@ async fn watches_are(server: &Single, count: u64) {
     .await;
 }
 
-/// CURATOR-1211, CURATOR-1137: a leader that reconnects in time goes on leading or stops, and never leads beside its successor.
+/// CURATOR-1211, CURATOR-1137: a leader that reconnects in time continues or stops, and never leads at the same time as
+/// its successor.
 #[tokio::test]
 async fn two_leaders_after_a_reconnect() {
     let (_scratch, server) = single("trap-two-leaders", "tickTime=200");
@@ -45,7 +46,7 @@ async fn two_leaders_after_a_reconnect() {
             let election = election(round % 2);
             async move { election.lead().await.unwrap() }
         });
-        // Back within the session's life: whatever comes of it, there are never two.
+        // It reconnects before its session expires. Whatever the outcome, there are never two leaders.
         let gate = &gates[(round - 1) % 2];
         gate.cut();
         tokio::time::sleep(Duration::from_millis(50 * (round as u64 % 4))).await;
@@ -54,7 +55,7 @@ async fn two_leaders_after_a_reconnect() {
             assert!(!(next.is_finished() && leading.is_held()), "round {round}: two lead");
             yield_now().await;
         }
-        // Its session has lived on, or it has not and the next one leads anyhow.
+        // Its session may have expired; the next participant leads either way.
         let _ = leading.release().await;
         leading = soon("leader", next).await.unwrap();
         if clients.iter().any(|client| client.current_state().is_final()) {
@@ -63,7 +64,8 @@ async fn two_leaders_after_a_reconnect() {
     }
 }
 
-/// CURATOR-1018: under the id of a creation whose answer was lost stands the node of a session that is closing. It is not ours.
+/// CURATOR-1018: after a create whose response was lost, the node with its ID belongs to a closing session, and must
+/// not be adopted.
 #[tokio::test]
 async fn a_protected_create_that_finds_the_node_of_the_closing_session() {
     let (_scratch, server) = single("trap-closing", "");
@@ -80,7 +82,7 @@ async fn a_protected_create_that_finds_the_node_of_the_closing_session() {
         input = match turn.step(input).unwrap() {
             Step::Done(placed) => break placed,
             Step::Wait => {
-                // It sees that the node in front is another session's; that session ends now.
+                // It has seen that its predecessor belongs to another session, which now ends.
                 closing.close().await.unwrap();
                 Input::Changed(soon("end of the other's node", waited.take().unwrap()).await.unwrap().kind)
             }
@@ -114,7 +116,7 @@ async fn a_protected_create_that_finds_the_node_of_the_closing_session() {
     assert_eq!(ours.exists(&placed.node).await.unwrap().unwrap().ephemeral_owner, ours.session().0);
 }
 
-/// apache/curator#298: what is left of an attempt that was given up takes nothing away from the next one.
+/// apache/curator#298: the clean-up of an abandoned attempt does not affect the next one.
 #[tokio::test]
 async fn a_stale_callback() {
     let (_scratch, server) = single("trap-stale", "");
@@ -129,7 +131,7 @@ async fn a_stale_callback() {
             yield_now().await;
         }
         given_up.abort();
-        // Where it was quicker than that, the seat is in there.
+        // If the attempt succeeded first, this drops its guard.
         drop(given_up);
         let leading = soon("leader", election.lead()).await.unwrap();
         assert!(leading.is_held());
@@ -144,7 +146,7 @@ async fn a_stale_callback() {
     }
 }
 
-/// CURATOR-980: everything that hangs on the session says so while there is no connection, before the session can end.
+/// CURATOR-980: everything that depends on the session reports a lost connection before the session can expire.
 #[tokio::test]
 async fn suspended_is_not_ignored() {
     let (_scratch, server) = single("trap-suspended", "tickTime=200");
@@ -176,7 +178,7 @@ async fn suspended_is_not_ignored() {
     gate.mend();
 }
 
-/// CURATOR GH-1290: an event that is none of the awaited ones, or a reconnect, lets nobody pass a barrier.
+/// CURATOR GH-1290: neither an unrelated event nor a reconnect lets a client pass a barrier.
 #[tokio::test]
 async fn a_spurious_wake_up_at_a_barrier() {
     let (_scratch, server) = single("trap-barrier", "");
@@ -210,7 +212,7 @@ async fn a_spurious_wake_up_at_a_barrier() {
     two.unwrap();
 }
 
-/// CURATOR GH-1292: a watch that nobody waits for any more does not stay at the server, and takes none away that somebody waits for.
+/// CURATOR GH-1292: a dropped watch is removed from the server, without removing one that is still awaited.
 #[tokio::test]
 async fn a_dropped_watch_is_removed_from_the_server() {
     let (_scratch, server) = single("trap-watches", "");
@@ -225,15 +227,15 @@ async fn a_dropped_watch_is_removed_from_the_server() {
     client.sync("/").await.unwrap();
     watches_are(&server, 0).await;
 
-    // Of two that wait for the same, one goes.
+    // One of two watches on a node is dropped.
     let (_, kept) = client.get_and_watch("/a").await.unwrap();
     drop(client.get_and_watch("/a").await.unwrap());
-    // One goes in the moment that another comes.
+    // One is dropped just as another is set.
     let (_, gone) = client.children_and_watch("/a").await.unwrap();
     let coming = client.children_and_watch("/a");
     drop(gone);
     let (_, came) = coming.await.unwrap();
-    // A stream at the same node stays as well.
+    // A stream on the same node survives too.
     let mut stream = client.watch("/a").await.unwrap();
     let (_, beside) = client.get_and_watch("/a").await.unwrap();
     drop(beside);

@@ -1,4 +1,4 @@
-//! Locks, leaders and values against a real server: never two owners, everybody's turn, and what an outage means to who holds.
+//! Locks, leader election and shared values against a real server: mutual exclusion, fairness, and outages.
 
 mod edge_cases;
 
@@ -13,7 +13,7 @@ use std::sync::atomic::{AtomicI64, AtomicUsize, Ordering::SeqCst};
 use std::time::{Duration, Instant};
 use tokio::task::JoinSet;
 
-/// Tasks that want the same, and how often each.
+/// Contending tasks, and the rounds of each.
 const TASKS: usize = 8;
 const TURNS: usize = 10;
 
@@ -25,7 +25,7 @@ async fn clients(server: &Single, count: usize) -> Vec<Client> {
     clients
 }
 
-/// Each task takes and leaves what `take` gives; there are never more than `max` at once.
+/// Each task acquires and releases with `take`. At most `max` may hold at once.
 async fn contend<G: Send + 'static, F>(
     clients: Vec<Client>,
     max: usize,
@@ -82,7 +82,7 @@ async fn a_lock_has_one_owner_at_a_time_and_fences_that_grow() {
     assert_eq!(observer.children("/locks/one").await.unwrap().0, [""; 0], "nothing is left behind");
 }
 
-/// As Curator's clients do: an operator reads there who waits. Empty where the machine has no address but its loopback's.
+/// As with Curator, the data tells an operator which host waits. It is empty if the host has only a loopback address.
 #[tokio::test]
 async fn a_node_says_which_machine_has_made_it_unless_it_is_told_what_to_say() {
     let (_scratch, server) = single("recipes-data", "");
@@ -141,7 +141,7 @@ async fn who_gives_up_waiting_leaves_the_line() {
         }
     })
     .await;
-    // So does who begins to let go and does not wait for it.
+    // So does a release that is started and then cancelled.
     tokio::select! {
         biased;
         _ = guard.release() => panic!("no answer can be there yet"),

@@ -1,4 +1,4 @@
-//! A real follower and a leader that the test plays: what it may be told, and how long it waits.
+//! A real follower and a scripted leader: what the follower accepts, and its timeouts.
 
 use crate::processes::*;
 use crate::scripted::*;
@@ -9,7 +9,7 @@ use oxkeeper_proto::txn::{DIGEST_VERSION, Txn, TxnDigest, TxnEntry, TxnHeader};
 use oxkeeper_types::{Epoch, OpCode, SessionId, Zxid};
 use std::time::{Duration, Instant};
 
-/// Nothing may take so many ticks in a test.
+/// More ticks than any test takes.
 const FOR_EVER: u32 = 1_000_000;
 const TICK: u32 = 100;
 
@@ -26,7 +26,7 @@ fn ticks(count: u32) -> Duration {
     Duration::from_millis(u64::from(count * TICK))
 }
 
-/// Gives server 1 files of a server on its own that has written a few nodes and taken snapshots, and tells how far they go.
+/// Gives server 1 the files of a standalone server with a few nodes and snapshots, and returns their last zxid.
 fn history(trio: &Trio, wanted: impl Fn(&str) -> bool) -> Zxid {
     let scratch = Scratch::new("history-of-one");
     let server = Single::start(&scratch.config("snapCount=4"));
@@ -50,7 +50,7 @@ fn history(trio: &Trio, wanted: impl Fn(&str) -> bool) -> Zxid {
 #[test]
 fn a_history_that_does_not_lead_to_where_the_leader_says_is_kept_and_a_snapshot_asked_for() {
     let mut trio = follower("cannot-cut", FOR_EVER, FOR_EVER, "");
-    // It begins with a snapshot: all before that was purged.
+    // The history begins with a snapshot, as after a purge.
     let last = history(&trio, |name| name.starts_with("snapshot.") && name != "snapshot.0");
     let leader = Candidate::of(&trio);
     trio.start_again(1);
@@ -58,13 +58,13 @@ fn a_history_that_does_not_lead_to_where_the_leader_says_is_kept_and_a_snapshot_
     assert_eq!(link.lead(2).last_zxid, last);
     link.send(&Packet::Trunc { zxid: Zxid(1) });
     link.closed();
-    // It tells the next one that nothing can be built upon what it has,
+    // It reports to the next leader that it needs a snapshot,
     let mut link = leader.accept();
     assert_eq!(link.lead(3).last_zxid, Zxid::NONE);
     let said = trio.log(1);
     assert!(said.contains("Truncating log to get in sync with the leader 0x1"), "{said}");
     assert!(said.contains("cannot truncate the log to the leader's zxid"), "{said}");
-    // and has lost nothing of it.
+    // and has kept its data.
     trio.kill(1);
     drop(link);
     trio.start_again(1);
@@ -79,7 +79,7 @@ fn a_log_that_cannot_be_read_when_it_is_to_be_cut_is_kept_and_a_snapshot_asked_f
     trio.start_again(1);
     let mut link = leader.accept();
     let last = link.lead(2).last_zxid;
-    // A byte of the first log turns over while the server runs.
+    // A byte of the first log is corrupted while the server runs.
     let log = trio.data(1).join("version-2/log.1");
     let bytes = std::fs::read(&log).unwrap();
     let place = bytes.windows(4).position(|window| window == b"/n00").expect("a node was made in it");
@@ -90,7 +90,7 @@ fn a_log_that_cannot_be_read_when_it_is_to_be_cut_is_kept_and_a_snapshot_asked_f
     link.closed();
     let mut link = leader.accept();
     assert_eq!(link.lead(3).last_zxid, Zxid::NONE);
-    // With the byte back it starts again with all that it had.
+    // With the byte restored, it restarts with all its data.
     assert_eq!(std::fs::read(&log).unwrap(), damaged);
     trio.kill(1);
     drop(link);
@@ -130,11 +130,11 @@ fn a_leader_that_falls_silent_before_it_is_one_is_given_up_after_init_limit() {
     let leader = Candidate::of(&trio);
     trio.start_again(1);
     let limit = ticks(20);
-    // It takes the connection, and says nothing.
+    // The leader accepts the connection, and sends nothing.
     let mut link = leader.accept();
     link.expect("FOLLOWERINFO");
     link.closed();
-    // It says which epoch it is, and no more.
+    // The leader sends only its epoch.
     let mut link = leader.accept();
     let silent = Instant::now();
     link.lead(2);
@@ -162,7 +162,7 @@ fn a_leader_that_falls_silent_in_the_middle_of_its_snapshot_is_given_up_after_in
     link.lead(2);
     let silent = Instant::now();
     link.send(&Packet::Snap { zxid: Zxid(0x1_0000_0005) });
-    // The first bytes of the stream: one session, of which half is there.
+    // The snapshot ends in the middle of its first session.
     link.send_bytes(&[0, 0, 0, 1, 0, 0]);
     link.closed();
     assert_passed(silent, ticks(20), "in the middle of a snapshot");
@@ -182,7 +182,7 @@ fn a_dial_that_hangs_ends_with_its_own_limit_and_without_one_with_init_limit() {
         let mut leader = Candidate::with(elsewhere, trio.peer_port(1, true));
         let start = Instant::now();
         trio.start_again(1);
-        // With both limits alike, consensus may give the leader up a moment before the dial ends.
+        // With equal limits, consensus may give up on the leader just before the connect times out.
         let ended = format!("no connection to the leader at 127.0.0.1:{port}, try 1 of 5: ");
         let looks = || trio.log(1).matches("PeerState set to LOOKING").count();
         eventually("the dial ends", || trio.log(1).contains(&ended) && looks() > 1);
@@ -192,7 +192,7 @@ fn a_dial_that_hangs_ends_with_its_own_limit_and_without_one_with_init_limit() {
             let given_up = format!("cannot connect to leader 3 at 127.0.0.1:{port}");
             assert!(trio.log(1).contains(&given_up));
         }
-        // It looks for a leader again, and finds this one when it answers.
+        // It starts a new election, and follows this leader once it responds.
         leader.quorum_port = full.free();
         let mut link = leader.accept();
         link.establish(2);
@@ -220,7 +220,7 @@ fn a_dial_that_is_refused_is_tried_five_times() {
     drop(leader);
 }
 
-/// PROPOSAL and COMMIT of one transaction, in one piece.
+/// PROPOSAL and COMMIT of one transaction, in one buffer.
 fn committed(header: TxnHeader, txn: Txn) -> Vec<u8> {
     committed_with(header, txn, None)
 }
@@ -233,8 +233,8 @@ fn committed_with(header: TxnHeader, txn: Txn, digest: Option<TxnDigest>) -> Vec
     packets
 }
 
-/// What is in the leader's socket when a read comes is applied before the read is answered, however late the server is in reading
-/// it; and only that: of a packet that ends in the middle nothing has arrived.
+/// A commit that is in the leader's socket when a read arrives is applied before the response, however late the server
+/// reads it. An incomplete packet is not.
 #[test]
 fn a_read_sees_what_had_arrived_before_it() {
     let mut trio = follower("arrived", FOR_EVER, FOR_EVER, "maxSessionTimeout=600000");
@@ -259,7 +259,7 @@ fn a_read_sees_what_had_arrived_before_it() {
     let read = || String::from_utf8(client.get("/", false).unwrap().0.unwrap()).unwrap();
     let mut begun = Vec::new();
     for counter in 2..1000 {
-        // The rest of the one before, and the next but for its last byte.
+        // The rest of the previous packet, and all but the last byte of the next.
         let next = set(counter);
         begun.extend_from_slice(&next[..next.len() - 1]);
         link.send_bytes(&begun);

@@ -1,11 +1,11 @@
-//! `zkServer.sh`, `zkServer-initialize.sh` and the links to them, as operators and charts meet them. The expected texts and exit codes are
-//! those of the reference's scripts of 3.9, which were run beside ours.
+//! `zkServer.sh`, `zkServer-initialize.sh` and their links. The expected texts and exit codes are those of ZooKeeper
+//! 3.9's scripts.
 
 use crate::processes::*;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-/// A directory as a release has it: `bin` with the links, `conf`, and a server's files. Its server ends with it.
+/// A release directory: `bin` with the links, `conf`, and a server's files. Dropping it stops the server.
 struct Home {
     scratch: Scratch,
     port: u16,
@@ -45,7 +45,7 @@ impl Home {
     fn server(&self, words: &[&str]) -> Done {
         run(&mut self.command("zkServer.sh", words))
     }
-    /// What every call says first.
+    /// The first lines of every call.
     fn greeting(&self) -> String {
         let config = self.path("bin/../conf/zoo.cfg");
         format!("ZooKeeper JMX enabled by default\nUsing config: {}\n", config.display())
@@ -63,7 +63,7 @@ impl Home {
 
 impl Drop for Home {
     fn drop(&mut self) {
-        // There may be none; a test that has failed leaves one.
+        // Only a failed test leaves a server running.
         let _ = self.command("zkServer.sh", &["stop"]).output();
     }
 }
@@ -102,7 +102,7 @@ fn a_server_is_started_asked_restarted_and_stopped() {
     assert_eq!((code, out.as_str()), (0, "Stopping zookeeper ... STOPPED\nStarting zookeeper ... STARTED\n"));
     home.wait_for_mode();
     assert_ne!(home.process(), first);
-    // Both logs say it: the console's file, and the one that is put aside when it is full.
+    // Both the console's file and the rolling file have the line.
     for name in ["logs/zookeeper-zoo-server-here.out", "logs/zookeeper-zoo-server-here.log"] {
         let log = read(&home.path(name));
         let line = log.lines().find(|line| line.contains("binding to port")).unwrap_or_else(|| panic!("{name}: {log}"));
@@ -192,7 +192,7 @@ fn a_process_number_that_is_another_programs_now_is_left_alone() {
     assert!(other.try_wait().unwrap().is_none(), "it still runs");
     other.kill().unwrap();
     other.wait().unwrap();
-    // The same as with a server that has been killed.
+    // The same after the server was killed.
     home.wait_for_mode();
     assert!(Command::new("kill").args(["-9", &home.process()]).status().unwrap().success());
     eventually("another takes its place", || home.server(&["start"]).1 == "Starting zookeeper ... STARTED\n");
@@ -201,7 +201,7 @@ fn a_process_number_that_is_another_programs_now_is_left_alone() {
 #[test]
 fn files_of_the_environment_are_read_by_a_shell() {
     let home = Home::new("script-environment");
-    // Not exported, as many write it; the words of the call are there.
+    // The variable is not exported, as is common, and the script sees the call's arguments.
     let script = "echo reading $1\nZOO_LOG_DIR=own-logs\nif [ \"$1\" = start ]; then ZOOPIDFILE=own/pid; fi\n";
     std::fs::write(home.path("conf/zookeeper-env.sh"), script).unwrap();
     std::fs::write(
@@ -386,7 +386,7 @@ fn links_are_made_beside_the_program_or_to_it_and_files_stay() {
     let (code, _, err) = install(&["/does/not/exist"]);
     assert!(code == 1 && err.contains("expected a directory"), "{err}");
 
-    // The repository has all of the reference's names, and no other.
+    // The repository has exactly ZooKeeper's script names.
     let names = |dir: &Path| {
         let entries = std::fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().file_name().into_string().unwrap());
         entries.filter(|name| name.starts_with("zk")).collect::<std::collections::BTreeSet<_>>()

@@ -1,4 +1,4 @@
-//! The binary as an operator meets it: how it starts, how it ends, and what status it leaves.
+//! The server process: its start, shutdown and exit status.
 
 use crate::processes::*;
 use oxkeeper_client::CreateMode;
@@ -8,7 +8,7 @@ use std::os::unix::net::UnixDatagram;
 use std::path::Path;
 use std::process::{Command, ExitStatus};
 
-/// The status and everything it said, of one that is to end by itself.
+/// The status and the log of a server that is expected to exit.
 fn end(mut command: Command) -> (ExitStatus, String) {
     let mut child = command.spawn().unwrap();
     let mut said = String::new();
@@ -72,7 +72,7 @@ fn a_file_in_the_place_of_the_data_directory_leaves_with_3() {
     assert!(said.contains(file.to_str().unwrap()), "{said}");
 }
 
-/// A private view of the file system, in which a directory is read-only, for root, too.
+/// Uses a mount namespace in which `dir` is read-only, even for root.
 fn with_read_only(dir: &Path, config: &Path) -> Command {
     let mut command = Command::new("unshare");
     let script = "mount --bind \"$1\" \"$1\" && mount -o remount,bind,ro \"$1\" && exec \"$2\" server \"$3\"";
@@ -140,7 +140,7 @@ fn it_serves_and_ends_in_order_on_a_signal() {
         let server = Single::start(&scratch.config(""));
         let answer = ask(server.port, "srvr");
         assert!(answer.contains("Mode: standalone"), "{answer}");
-        // Held open: it must not keep the server.
+        // An open connection must not delay the shutdown.
         let _idle = TcpStream::connect(("127.0.0.1", server.port)).unwrap();
         signal(&server.child, number);
         let (status, said) = server.end();
@@ -204,7 +204,7 @@ fn a_log_that_cannot_be_written_stops_the_server_and_nothing_acknowledged_is_los
 
     let server = Single::start(&config);
     let client = server.client();
-    // The last one may have reached the log as a whole; nobody was told.
+    // The last write may be in the log without having been acknowledged.
     let there = client.children("/", false).unwrap().0.len() - 1;
     assert!(there == written || there == written + 1, "{written} were acknowledged, {there} are there");
     (0..written).for_each(|n| assert_eq!(client.get(&format!("/n{n}"), false).unwrap().0.unwrap().len(), 50_000));

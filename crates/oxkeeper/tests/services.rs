@@ -1,4 +1,4 @@
-//! `dns-srv://NAME`: the servers of a service, from a lookup of one's own and from DNS, and what happens when they move.
+//! `dns-srv://NAME`: finding servers by a custom lookup or by DNS, also when they move.
 
 mod addresses;
 
@@ -10,7 +10,7 @@ use std::net::{SocketAddr, UdpSocket};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-/// Answers with what stands in it, and counts how often.
+/// Returns its current list, and counts the lookups.
 #[derive(Clone, Default)]
 struct Registry {
     records: Arc<Mutex<Vec<SrvRecord>>>,
@@ -45,7 +45,7 @@ async fn a_service_is_found_and_followed_to_where_it_moves() {
     let (_scratch, server) = single("services", "");
     let (first, second, dead) = (Gate::to(server.port), Gate::to(server.port), free_ports(1)[0]);
     let registry = Registry::default();
-    // The one with the lower number comes first.
+    // The lower priority number is tried first.
     registry.say(&[(dead, 2), (first.port(), 1)]);
     let client = find(&registry, "dns-srv://_zk._tcp.example.org/app").await;
     assert_eq!(client.chroot(), "/app");
@@ -57,7 +57,7 @@ async fn a_service_is_found_and_followed_to_where_it_moves() {
     );
     let (session, mut states) = (client.session(), client.state());
 
-    // It moves while the registry is down: what is known is tried again and again, and then comes another list.
+    // The server moves while the registry is down. The client retries the known list until it gets a new one.
     registry.say(&[]);
     first.cut();
     until(&mut states, SessionState::Disconnected).await;
@@ -93,7 +93,7 @@ async fn a_service_that_is_not_found_is_an_error_that_says_so() {
     }
 }
 
-/// A name server that knows one service: `localhost` at this port. Ends with the process.
+/// A name server with one service: `localhost` at this port. It runs until the process exits.
 fn name_server(service: &'static str, port: u16) -> SocketAddr {
     let socket = UdpSocket::bind("127.0.0.1:0").unwrap();
     let address = socket.local_addr().unwrap();

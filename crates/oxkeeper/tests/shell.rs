@@ -1,5 +1,5 @@
-//! The shell as a process: its names, what its start options and properties do, and what it says of servers that come and go. What its
-//! commands answer is compared with the reference's shell in `tests/clients/shell`.
+//! The shell as a process: its names, start options, properties and connection messages. `tests/clients/shell` compares
+//! its commands with ZooKeeper's shell.
 
 use crate::processes::gate::*;
 use crate::processes::*;
@@ -50,7 +50,7 @@ fn without_a_server_it_fails_at_once_and_says_why() {
     let (_, said, code) = run(&["-server", &dead, "-timeout", "200", "-waitforconnection", "ls", "/"]);
     assert!(said.starts_with("KeeperErrorCode = ConnectionLoss") && said.contains("200 ms"), "{said}");
     assert_eq!(code, Some(1));
-    // Whichever of two is tried first.
+    // Either address may be tried first.
     let both = format!("{dead},127.0.0.1:{}", server.port);
     for _ in 0..6 {
         let (printed, said, code) = run(&["-server", &both, "ls", "/"]);
@@ -142,7 +142,7 @@ fn while_the_prompt_waits_it_tells_of_changes_and_of_servers_that_come_and_go() 
     shell.wait_for("state:SyncConnected type:None");
     shell.type_line("stat -w /later");
     shell.type_line("get -w /zookeeper");
-    // The answer to the second: both watches are there.
+    // The second command has completed, so both watches are set.
     shell.wait_for("CONNECTED) 1] ");
     gate.cut();
     shell.wait_for("state:Disconnected type:None path:null");

@@ -1,4 +1,4 @@
-//! The shell's commands beyond the reference's, each as a process against a server.
+//! The shell's commands beyond ZooKeeper's, each as a process against a server.
 
 #[path = "shell_cases/mod.rs"]
 mod shell_cases;
@@ -17,7 +17,7 @@ struct Stage {
 }
 
 impl Stage {
-    /// A server with `/app`, and below it a name with blanks, text and bytes.
+    /// A server with `/app`, whose children have a name with spaces, text and binary data.
     fn new(name: &str) -> Stage {
         let scratch = Scratch::new(name);
         let server = Single::start(&scratch.config("4lw.commands.whitelist=*\nextendedTypesEnabled=true"));
@@ -42,7 +42,7 @@ impl Stage {
     fn ok(&self, words: &[&str]) -> String {
         self.run(words).ok()
     }
-    /// The objects of an answer in JSON, one a line.
+    /// The output's JSON objects, one per line.
     fn json(&self, words: &[&str]) -> Vec<Value> {
         let text = self.ok(&[&["--output", "json"], words].concat());
         text.lines().map(|line| serde_json::from_str(line).expect(line)).collect()
@@ -125,7 +125,7 @@ fn an_export_is_imported_with_its_acls_and_every_byte() {
     stage.ok(&["import", "/app", "same"]);
     assert_eq!(client.get("/app", false).unwrap().0.unwrap(), bytes);
 
-    // A node below which nobody may create anything still gets its children.
+    // A node whose ACL forbids creates still gets its children.
     let closed = [Acl::new(Perms::READ, Id::anyone())];
     client.set_acl("/app/config", &closed, -1).unwrap();
     client.create("/app/ephemeral", "", CreateMode::Ephemeral).unwrap();
@@ -140,7 +140,7 @@ fn an_export_is_imported_with_its_acls_and_every_byte() {
     assert_eq!(stage.run(&["diff", "/app", "/copy"]).text(), "- /app/ephemeral\n");
     assert_eq!(stage.run(&["import", "-R", "/copy", "app.json"]).err, "nodes read: 5, changes: 0\n");
 
-    // Half a file changes nothing.
+    // A truncated file changes nothing.
     let text = fs::read(stage.scratch.0.join("app.json")).unwrap();
     fs::write(stage.scratch.0.join("half.json"), &text[..text.len() / 2]).unwrap();
     assert!(
@@ -229,7 +229,7 @@ fn a_program_runs_while_the_lock_is_held_and_ends_with_it() {
     assert!(refused.refused().contains("name a program"));
     assert_eq!(stage.client().children("/locks/a", false).unwrap().0, Vec::<String>::new(), "all have left");
 
-    // The server stands still: the program is ended before the session is.
+    // With the server frozen, the program is stopped before the session expires.
     let mut held = shell(stage.server.port, &stage.scratch.0);
     held.args(["-timeout", "4000", "--quiet", "lock", "/locks/a", "sh", "-c", "echo $$; sleep 100; echo late"]);
     let mut held = held.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
@@ -263,7 +263,7 @@ fn what_is_wrong_is_said_in_one_line() {
         let said = stage.run(words).refused();
         assert!(said.starts_with(due), "{words:?}: {said}");
     }
-    // Text may begin with the sign of a file.
+    // `@@` escapes a leading `@`.
     stage.ok(&["set", "/app", "@@daily"]);
     assert_eq!(stage.client().get("/app", false).unwrap().0.unwrap(), b"@daily");
 }
@@ -273,7 +273,7 @@ fn the_guide_shows_what_the_shell_prints() {
     let scratch = Scratch::new("shell-guide");
     let server = Single::start(&scratch.config(""));
     let page = include_str!("../../../docs/guide/shell.md");
-    // Blocks of what is typed behind `>`, with the answer below it.
+    // Each block has commands after `>`, followed by their output.
     let blocks = page.split("```text\n").skip(1).map(|rest| rest.split("```").next().unwrap());
     let shown: Vec<(&str, String)> = blocks
         .flat_map(|block| block.strip_prefix("> ").expect("a block begins with a line to type").split("\n> "))
@@ -283,7 +283,7 @@ fn the_guide_shows_what_the_shell_prints() {
     assert!(shown.len() >= 20);
     let lines: String = shown.iter().map(|(line, _)| format!("{line}\n")).collect();
     fs::write(scratch.0.join("lines"), lines).unwrap();
-    // Answers and messages in one stream, as at a terminal.
+    // Output and messages share one stream, as on a terminal.
     let mut both = std::process::Command::new("sh");
     both.args(["-c", "exec \"$0\" \"$@\" <lines 2>&1"]).arg(env!("CARGO_BIN_EXE_oxkeeper")).arg("cli");
     both.args(["-server", &format!("127.0.0.1:{}", server.port), "--quiet"]).current_dir(&scratch.0);

@@ -1,4 +1,4 @@
-//! The shell at a terminal: completion, history, keys, colours, questions, and a large directory.
+//! The shell on a terminal: completion, history, keys, colours, confirmations, and a node with many children.
 
 use crate::processes::shell::{run, shell};
 use crate::processes::{PATIENCE, Scratch, Single};
@@ -7,7 +7,7 @@ use rexpect::session::{PtySession, spawn_command};
 use std::process::Command;
 use std::time::Instant;
 
-/// Of the large directory.
+/// Children of the large node.
 const CHILDREN: usize = 200_000;
 
 fn stage(name: &str) -> (Scratch, Single) {
@@ -32,7 +32,7 @@ impl Terminal {
         self.0.send(keys).unwrap();
         self.0.flush().unwrap();
     }
-    /// Until the process has ended well.
+    /// Waits for a successful exit.
     fn ends(mut self) {
         self.0.exp_eof().unwrap();
         let status = format!("{:?}", self.0.process().wait().unwrap());
@@ -48,7 +48,7 @@ fn lines_are_completed_from_live_nodes_and_remembered() {
         client.create(path, data, CreateMode::Persistent).unwrap();
     }
     let mut terminal = Terminal::start(shell(server.port, &scratch.0));
-    // The name of a command, and a step on the way: what it shares with nothing else is put in.
+    // Completes a command name and a path component up to their unique prefix.
     terminal.types("getAl\t/a\t");
     terminal.sees("getAllChildrenNumber /app/");
     terminal.types("\x15get /app/tw\t");
@@ -66,9 +66,9 @@ fn lines_are_completed_from_live_nodes_and_remembered() {
     terminal.types("get two\t\r");
     terminal.sees("found");
 
-    // Ctrl-C drops what was typed, ends a command that runs, and leaves where there is nothing.
+    // Ctrl-C discards the line, cancels a running command, and exits at an empty prompt.
     terminal.types("nonsense\x03");
-    // The editor lets go of the terminal, and what is typed meanwhile is dropped with the line.
+    // The editor releases the terminal, and input typed meanwhile is discarded with the line.
     terminal.sees("\x1b[?2004l");
     terminal.sees("/app 5] ");
     terminal.types("watch -R /\r");
@@ -78,13 +78,13 @@ fn lines_are_completed_from_live_nodes_and_remembered() {
     terminal.types("\x03");
     terminal.sees("interrupted");
     terminal.sees("/app 6] ");
-    // An event comes while nothing runs.
+    // An event arrives at the prompt.
     terminal.types("get -w /seen\r");
     terminal.sees("/app 7] ");
     client.set("/seen", "x", -1).unwrap();
     terminal.sees("NodeDataChanged /seen");
 
-    // What cannot be taken back is asked for first.
+    // An irreversible command needs confirmation.
     terminal.types("deleteall /seen\r");
     terminal.sees("Continue? [y/N] ");
     terminal.types("n\r");
@@ -95,7 +95,7 @@ fn lines_are_completed_from_live_nodes_and_remembered() {
     terminal.types("\x03");
     terminal.ends();
 
-    // The next run knows the last line, but no password.
+    // The history has the last line, but no password.
     let mut terminal = Terminal::start(shell(server.port, &scratch.0));
     terminal.types("\x1b[A\r");
     terminal.sees("deleteall /seen");
@@ -144,7 +144,7 @@ fn nothing_waits_for_a_large_directory() {
     assert_eq!(run(&["find", "/large", "99999"]), "/large/node-099999\n/large/node-199999\n");
     assert_eq!(run(&["du", "/large"]).split_whitespace().collect::<Vec<_>>(), ["200013", "200002", "/large"]);
 
-    // The first key may come before the names do, and never waits for them.
+    // Typing never waits for the names to load.
     let mut terminal = Terminal::start(shell(server.port, &scratch.0));
     let end = Instant::now() + PATIENCE;
     loop {

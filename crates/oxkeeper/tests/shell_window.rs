@@ -1,4 +1,4 @@
-//! The shell in terminal windows: commands that go on until a key, a narrow window, and one that changes its size.
+//! The shell in a terminal emulator: commands that run until a key press, a narrow window, and resizing.
 
 use crate::processes::shell::shell;
 use crate::processes::window::Window;
@@ -27,7 +27,7 @@ fn watch_and_top_go_on_until_a_key_and_leave_the_terminal_as_it_was() {
     window.types("\x03");
     window.shows("(CONNECTED) 1]");
 
-    // What a watch tells meanwhile comes afterwards.
+    // Watch events that arrive meanwhile are printed afterwards.
     window.types("get -w /one\r");
     window.shows("(CONNECTED) 2]");
     for (key, prompt) in [("q", "(CONNECTED) 3]"), ("\x03", "(CONNECTED) 4]")] {
@@ -41,7 +41,7 @@ fn watch_and_top_go_on_until_a_key_and_leave_the_terminal_as_it_was() {
         window.shows(prompt);
         let screen = window.screen();
         assert!(!screen.alternate_screen() && !screen.hide_cursor());
-        // What stood there before, and below it the last table.
+        // The earlier content is restored, with the last table below it.
         assert!(screen.contents().contains("watching /") && screen.contents().contains("standalone"));
         window.shows("NodeDataChanged /one");
     }
@@ -50,7 +50,7 @@ fn watch_and_top_go_on_until_a_key_and_leave_the_terminal_as_it_was() {
     window.types("\x04");
     window.ends();
 
-    // Alone on the command line, where nobody else would give the terminal back.
+    // As a one-shot command, it must restore the terminal itself.
     for code in [0, 143] {
         let mut command = shell(server.port, &scratch.0);
         command.arg("top");
@@ -82,7 +82,7 @@ fn a_narrow_window_tears_nothing_and_may_change_its_size() {
         client.create(&format!("/app/{name}"), "data", CreateMode::Persistent).unwrap();
     }
 
-    // A line over several rows, changed at its beginning.
+    // Edits the start of a line that wraps.
     let text = "0123456789 ".repeat(8);
     window.types(&format!("et /app \"{text}\"\x01s"));
     window.shows(&format!("set /app \"{text}\""));
@@ -90,7 +90,7 @@ fn a_narrow_window_tears_nothing_and_may_change_its_size() {
     window.shows("(CONNECTED) 1]");
     assert_eq!(client.get("/app", false).unwrap().0.unwrap(), text.as_bytes());
 
-    // Each name that is offered stands in one row.
+    // No candidate name is split across rows.
     window.types("get /app/\t\t");
     for name in names {
         window.becomes(name, |screen| screen.rows(0, 40).any(|row| row.trim_end() == name));
@@ -117,7 +117,7 @@ fn a_narrow_window_tears_nothing_and_may_change_its_size() {
         assert!(table.len() > 3 && table.iter().all(|row| row.ends_with(['┐', '│', '╡', '┤', '┘'])), "{rows:#?}");
     }
 
-    // Wider, while something is typed; and narrower, while a table is shown.
+    // The window grows during typing, and shrinks while a table is shown.
     window.types("output simple\r");
     window.shows("(CONNECTED) 7]");
     window.types("get /app/another");

@@ -1,4 +1,4 @@
-//! What users have in their hands, and a server whose only client port is one for TLS: both clients, the shell, the scripts and the probes.
+//! Both clients, the shell, the scripts and the probes, against a server that has only a TLS client port.
 
 use crate::processes::gate::soon;
 use crate::processes::*;
@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 const BINARY: &str = env!("CARGO_BIN_EXE_oxkeeper");
 
-/// One of the stores that the tests of the crate for TLS have. `ca.pem` has issued `member`, which is for the host localhost.
+/// A store from the TLS crate's tests. `ca.pem` has signed `member`, which is valid for localhost.
 fn store(name: &str) -> PathBuf {
     PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../oxkeeper-tls/tests/stores").join(name)
 }
@@ -51,7 +51,7 @@ impl Secured {
     }
 }
 
-/// Exit code, standard output and standard error of the program with these words, and these flags for clients.
+/// Runs the binary with these arguments and client flags. Returns the exit code, standard output and standard error.
 fn run(words: &[&str], flags: &str) -> (i32, String, String) {
     let mut command = Command::new(BINARY);
     command.args(words).env_remove("JVMFLAGS").env_remove("SERVER_JVMFLAGS").env("CLIENT_JVMFLAGS", flags);
@@ -68,7 +68,7 @@ async fn the_client_on_tokio_is_who_its_certificate_says_and_moves_much_both_way
     let ids = client.who_am_i().await.unwrap();
     assert!(ids.iter().any(|id| id.scheme == "x509" && id.id.starts_with("CN=member")), "{ids:?}");
     let data = vec![b'x'; 900_000];
-    // More at once than any socket takes.
+    // More than a socket buffer holds.
     let created: Vec<_> = (0..20).map(|n| client.create(&format!("/{n}"), &data, CreateMode::Persistent)).collect();
     for created in created {
         soon("creation", created).await.unwrap();
@@ -215,7 +215,7 @@ fn each_response_has_its_own_tls_record() {
     }
 }
 
-/// Its clients have another issuer than it has itself.
+/// The server trusts another CA for clients than the one that signed its own certificate.
 #[test]
 fn a_server_that_refuses_the_probes_certificate_is_alive() {
     let others = format!("ssl.trustStore.location={}", store("subject-plain.pem").display());
@@ -227,7 +227,7 @@ fn a_server_that_refuses_the_probes_certificate_is_alive() {
     assert!(code == 1 && said.contains("alert"), "{said}");
 }
 
-/// With the lines that the Helm chart writes for a secret, which is mounted as a directory.
+/// Uses the lines that the Helm chart writes for a secret mounted as a directory.
 #[tokio::test]
 async fn an_ensemble_has_enough_in_a_secret_of_kubernetes() {
     let secret = Scratch::new("tls-secret");

@@ -1,4 +1,4 @@
-//! `oxkeeper-load`: puts one workload on servers and prints one line of `name=value` figures.
+//! `oxkeeper-load`: runs one workload against servers and prints one line of `name=value` measurements.
 
 use clap::Parser;
 use hdrhistogram::Histogram;
@@ -13,9 +13,9 @@ use std::num::NonZeroUsize;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
-/// Requests that the set-up keeps in flight before it waits for answers.
+/// Requests that the set-up sends before it waits for responses.
 const SETUP_CHUNK: usize = 2000;
-/// Handshakes under way at once in the connect workload.
+/// Concurrent handshakes in the connect workload.
 const HANDSHAKES_MAX: usize = 200;
 
 #[derive(Parser)]
@@ -37,19 +37,19 @@ struct Args {
     /// Bytes of data in a node
     #[arg(long, default_value_t = 1024)]
     size: usize,
-    /// Seconds that are measured
+    /// Measured seconds
     #[arg(long, default_value_t = 5.0)]
     secs: f64,
-    /// Seconds before them
+    /// Warm-up seconds
     #[arg(long, default_value_t = 2.0)]
     warmup: f64,
-    /// Requests per second over all connections, latency counted from when each was due; 0: as fast as answers come
+    /// Requests per second over all connections, with latency counted from when each was due; 0 is unpaced
     #[arg(long, default_value_t = 0.0)]
     rate: f64,
     /// Comma-separated process ids of the servers, for CPU and memory
     #[arg(long, default_value = "")]
     pids: String,
-    /// The node below which everything happens
+    /// The parent of all nodes
     #[arg(long, default_value = "/oxkeeper-load")]
     root: String,
     /// Connect with TLS, trusting the CA in this PEM file
@@ -116,7 +116,7 @@ fn set_up(workload: &Workload, swarm: &mut Swarm) -> io::Result<()> {
     swarm.drain()
 }
 
-/// Keeps the workload up, and measures after the warm-up.
+/// Runs the workload, and measures after the warm-up.
 fn steady(args: &Args, workload: &mut Workload, swarm: &mut Swarm, pids: &[u32]) -> io::Result<()> {
     let mut latency = Histogram::<u64>::new_with_bounds(1, 60_000_000, 3).expect("bounds of a histogram");
     let (mut errors, mut measuring) = (0u64, false);

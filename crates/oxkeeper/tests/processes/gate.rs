@@ -1,4 +1,4 @@
-//! For tests of the client on tokio: a way between it and its server that can be cut, and waiting with a limit.
+//! For tests of the async client: a proxy that can be cut, and bounded waits.
 
 use super::{PATIENCE, Scratch, Single};
 use oxkeeper_client::{Client, ErrorCode, SessionState, StateStream};
@@ -9,10 +9,10 @@ use std::sync::{Arc, Mutex};
 
 /// The operations multiRead and addWatch, which servers before 3.6 do not know.
 const NEWER: [i32; 2] = [22, 106];
-/// Which servers before 3.5 do not know.
+/// Unknown to servers before 3.5.
 const REMOVE_WATCHES: i32 = 18;
 
-/// Between a client and its server: lets nothing through while it is cut, and no answers while it is mute.
+/// A proxy between a client and its server. It forwards nothing while it is cut, and no responses while it is muted.
 pub struct Gate {
     port: u16,
     cut: Arc<AtomicBool>,
@@ -25,15 +25,15 @@ impl Gate {
     pub fn to(server: u16) -> Gate {
         Gate::with(server, pass)
     }
-    /// A server that does not know addWatch and multiRead: it answers that they are unimplemented, and ends the connection.
+    /// Simulates a server without addWatch and multiRead, which responds Unimplemented and closes the connection.
     pub fn to_older(server: u16) -> Gate {
         Gate::with(server, |client, server| pass_but(&NEWER, client, server))
     }
-    /// As [`Gate::to_older`], a server that does not know how to remove watches either.
+    /// Like [`Gate::to_older`], and also without removeWatches.
     pub fn to_oldest(server: u16) -> Gate {
         Gate::with(server, |client, server| pass_but(&[NEWER[0], NEWER[1], REMOVE_WATCHES], client, server))
     }
-    /// How many connections have come so far.
+    /// The number of connections accepted so far.
     pub fn connections(&self) -> usize {
         self.count.load(Ordering::SeqCst)
     }
@@ -69,7 +69,7 @@ impl Gate {
             let _ = stream.shutdown(Shutdown::Both);
         }
     }
-    /// From now on what the server says is lost. It must be cut before it is mended: an answer is missing.
+    /// Drops responses from now on. Cut the gate before restoring it, because a response is missing.
     pub fn mute(&self) {
         self.mute.store(true, Ordering::SeqCst);
     }
@@ -86,7 +86,7 @@ impl Gate {
 }
 
 fn pass(mut from: TcpStream, mut to: TcpStream) {
-    // An error is the end of either side, and that of the other follows.
+    // An error means that one side has closed, and the other follows.
     let _ = std::io::copy(&mut from, &mut to);
     let _ = to.shutdown(Shutdown::Both);
 }
@@ -110,7 +110,7 @@ fn pass_but(unknown: &[i32], mut from: TcpStream, mut to: TcpStream) {
         if from.read_exact(&mut frame).is_err() {
             break;
         }
-        // The first frame, the handshake, has its protocol version and a zxid there: both zero at first.
+        // The handshake has zeros at this offset: its protocol version and initial zxid.
         if unknown.iter().any(|op| frame[4..8] == op.to_be_bytes()) {
             let unimplemented = ErrorCode::Unimplemented.number().to_be_bytes();
             let answer = [&16i32.to_be_bytes()[..], &frame[..4], &[0; 8], &unimplemented].concat();
@@ -130,17 +130,17 @@ pub async fn connect(address: &str) -> Client {
     Client::builder().connect_timeout(PATIENCE).request_timeout(PATIENCE).connect(address).await.unwrap()
 }
 
-/// What comes next, or a failure after a time that no machine takes.
+/// Awaits `future`, and fails after a timeout that even a slow machine never reaches.
 pub async fn soon<T>(what: &str, future: impl Future<Output = T>) -> T {
     tokio::time::timeout(PATIENCE, future).await.unwrap_or_else(|_| panic!("no {what} in time"))
 }
 
-/// Passes over the states up to this one.
+/// Skips states up to this one.
 pub async fn until(states: &mut StateStream, state: SessionState) {
     while soon("state", states.next()).await != Some(state) {}
 }
 
-/// A server for itself that answers every four-letter word.
+/// A standalone server with all four-letter words enabled.
 pub fn single(name: &str, lines: &str) -> (Scratch, Single) {
     let scratch = Scratch::new(name);
     let server = Single::start(&scratch.config(&format!("4lw.commands.whitelist=*\n{lines}")));

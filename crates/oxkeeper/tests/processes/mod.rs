@@ -1,4 +1,4 @@
-//! Server processes on free ports, in a directory that is gone when the test ends.
+//! Server processes on free ports, in a directory that is removed when the test ends.
 #![allow(dead_code)]
 
 pub mod gate;
@@ -24,7 +24,7 @@ impl Scratch {
         let dir = tempfile::TempDir::with_prefix(format!("oxkeeper-{name}-")).unwrap();
         Scratch(dir.path().to_owned(), dir)
     }
-    /// The configuration of a server for itself, on a port that the system picks.
+    /// The configuration of a standalone server, on a port that the system picks.
     pub fn config(&self, lines: &str) -> PathBuf {
         let (path, data) = (self.0.join("zoo.cfg"), self.0.join("data"));
         let text = base_config(&data, ([127, 0, 0, 1], 0).into()) + lines + "\n";
@@ -49,12 +49,12 @@ pub fn eventually(what: &str, mut check: impl FnMut() -> bool) {
     }
 }
 
-/// What a four-letter word is answered; nothing where nobody answers.
+/// The response to a four-letter word; empty if the server is unreachable.
 pub fn ask(port: u16, word: &str) -> String {
     let mut text = String::new();
     if let Ok(mut socket) = TcpStream::connect(("127.0.0.1", port)) {
         socket.set_read_timeout(Some(PATIENCE)).unwrap();
-        // The server may end at any moment: then there is no answer.
+        // The server may exit at any moment.
         let _ = socket.write_all(word.as_bytes()).and_then(|()| socket.read_to_string(&mut text));
     }
     text
@@ -74,7 +74,7 @@ fn status(child: &Child, name: &str) -> u64 {
     line.split_whitespace().next().unwrap().parse().unwrap()
 }
 
-/// The same numbers in every run.
+/// A seeded random number generator.
 pub struct Random(pub u64);
 
 impl Random {
@@ -94,7 +94,7 @@ pub fn server(arguments: &[&str]) -> Command {
     as_server(command)
 }
 
-/// Whatever it runs: what a server says goes to a pipe, and nothing of our own surroundings reaches it.
+/// Pipes the command's log, and isolates it from this process's environment.
 pub fn as_server(mut command: Command) -> Command {
     command.stderr(Stdio::piped()).stdout(Stdio::null());
     command.env_remove("SERVER_JVMFLAGS").env_remove("JVMFLAGS").env_remove("OXKEEPER_LOG");
@@ -103,10 +103,10 @@ pub fn as_server(mut command: Command) -> Command {
     command
 }
 
-/// The system lets no file grow beyond so many KiB: then a write fails, as on a full disk.
+/// Limits files to `kib`, so that a write fails as on a full disk.
 pub fn with_small_files(config: &Path, kib: u64) -> Command {
     let mut command = Command::new("sh");
-    // Ignored, the signal that would end the process leaves an error of the call.
+    // With SIGXFSZ ignored, the call returns an error instead.
     command.args(["-c", "trap '' XFSZ; ulimit -f \"$1\"; shift; exec \"$@\"", "sh", &(2 * kib).to_string()]);
     command.args([env!("CARGO_BIN_EXE_oxkeeper"), "server", config.to_str().unwrap()]);
     as_server(command)
@@ -146,19 +146,19 @@ impl Single {
     pub fn client(&self) -> Client {
         Client::connect(&format!("127.0.0.1:{}", self.port), Options::default()).unwrap()
     }
-    /// A number of what the system says of the process.
+    /// A numeric field of `/proc/PID/status`.
     pub fn status(&self, name: &str) -> u64 {
         status(&self.child, name)
     }
     pub fn is_running(&mut self) -> bool {
         self.child.try_wait().unwrap().is_none()
     }
-    /// Waits until it ends: its status, and all it said.
+    /// Waits for the exit, and returns the status and the log.
     pub fn end(mut self) -> (ExitStatus, Vec<String>) {
         let status = wait(&mut self.child);
         (status, self.said())
     }
-    /// Asks it to end in order.
+    /// Requests a clean shutdown.
     pub fn stop(self) -> Vec<String> {
         signal(&self.child, 15);
         let (status, said) = self.end();
@@ -180,8 +180,7 @@ impl Trio {
         (1..=3).for_each(|id| trio.start_again(id));
         trio
     }
-    /// Nothing is started yet. `edit` is given the id of a server and its configuration, and answers with the one that
-    /// is written.
+    /// Starts nothing yet. `edit` gets a server's ID and configuration, and returns the configuration to write.
     pub fn new(name: &str, edit: impl Fn(usize, String, &Trio) -> String) -> Trio {
         let (scratch, ports) = (Scratch::new(name), free_ports(9));
         let trio = Trio { scratch, ports, children: BTreeMap::new() };
@@ -197,18 +196,18 @@ impl Trio {
         }
         trio
     }
-    /// `host:port:port` of a server, as its line in the configurations has it.
+    /// `host:port:port`, as in the server's configuration line.
     pub fn member(&self, id: usize) -> String {
         format!("127.0.0.1:{}:{}", self.ports[2 + id], self.ports[5 + id])
     }
     pub fn peer_port(&self, id: usize, election: bool) -> u16 {
         self.ports[if election { 5 } else { 2 } + id]
     }
-    /// A number of what the system says of a server's process.
+    /// A numeric field of the server's `/proc/PID/status`.
     pub fn status(&self, id: usize, name: &str) -> u64 {
         status(&self.children[&id], name)
     }
-    /// What a server has said so far, in whole lines: the last one may be just being written.
+    /// The server's log so far, without an incomplete last line.
     pub fn log(&self, id: usize) -> String {
         launcher::read_log(&self.scratch.0.join(format!("log{id}")))
     }
@@ -231,15 +230,15 @@ impl Trio {
     pub fn kill(&mut self, id: usize) {
         self.children.remove(&id).unwrap().crash();
     }
-    /// Such as 19, which freezes it, and 18, which lets it go on.
+    /// For example 19 (SIGSTOP) or 18 (SIGCONT).
     pub fn signal(&self, id: usize, number: i32) {
         signal(&self.children[&id], number);
     }
-    /// Until it ends by itself.
+    /// Waits until it exits by itself.
     pub fn wait(&mut self, id: usize) -> std::process::ExitStatus {
         wait(&mut self.children.remove(&id).unwrap())
     }
-    /// All end in order.
+    /// Shuts all servers down cleanly.
     pub fn stop(&mut self) {
         for (id, mut child) in std::mem::take(&mut self.children) {
             signal(&child, 15);
@@ -252,7 +251,7 @@ impl Trio {
     pub fn mode(&self, id: usize) -> Option<String> {
         self.ask(id, "srvr").lines().find_map(|line| line.strip_prefix("Mode: ")).map(str::to_owned)
     }
-    /// Waits until so many servers serve, one of them as the leader.
+    /// Waits until `serving` servers serve, one of them as the leader.
     pub fn wait_for_leader(&self, serving: usize) -> (usize, Vec<usize>) {
         let mut found = None;
         eventually("one leads and the others follow", || {
@@ -282,7 +281,7 @@ impl Drop for Trio {
     }
 }
 
-/// Every path with its data, but for what a server keeps about itself.
+/// Every path with its data, except the server's own subtree.
 pub fn tree(client: &Client) -> BTreeMap<String, Vec<u8>> {
     let (mut all, mut open) = (BTreeMap::new(), vec!["/".to_owned()]);
     while let Some(path) = open.pop() {

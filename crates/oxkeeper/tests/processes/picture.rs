@@ -1,9 +1,9 @@
-//! A window as an SVG picture: its text in its colours on a ground of its own, so that it can be read on light and on dark pages.
+//! Renders a terminal window as SVG, with its own background so that it is readable on light and dark pages.
 
 use std::fmt::Write;
 use vt100::{Cell, Color, Screen};
 
-/// Of one character, and of a row, in pixels.
+/// The size of a character cell, in pixels.
 const WIDTH: u16 = 8;
 const HEIGHT: u16 = 18;
 const MARGIN: u16 = 14;
@@ -61,8 +61,8 @@ pub fn svg(screen: &Screen, title: &str) -> String {
     svg + "</g>\n</svg>\n"
 }
 
-/// The text of one colour that begins here; nothing where there is a blank. Two blanks end it, so that what comes behind them stands in its
-/// column whatever the font.
+/// The run of one colour that begins here; empty at a space. Two spaces end it, so that later text keeps its column in
+/// any font.
 fn piece(screen: &Screen, row: u16, from: u16) -> String {
     let mut text = String::new();
     let letter = |column: u16| screen.cell(row, column).filter(|cell| !cell.contents().trim().is_empty());

@@ -1,4 +1,4 @@
-//! The shell as a process: one command, and all that came of it.
+//! Runs one shell command as a process.
 
 use std::io::Write;
 use std::path::Path;
@@ -14,12 +14,12 @@ impl Ran {
     pub fn text(&self) -> &str {
         std::str::from_utf8(&self.out).expect("it is text")
     }
-    /// What it printed, where it ended well.
+    /// Asserts success, and returns the output.
     pub fn ok(self) -> String {
         assert_eq!(self.code, 0, "{}{}", self.text(), self.err);
         self.text().to_owned()
     }
-    /// The one line that says why, where it did not.
+    /// Asserts failure, and returns the one-line message.
     pub fn refused(self) -> String {
         assert!(
             self.code != 0 && self.err.trim_end().lines().count() == 1,
@@ -48,7 +48,7 @@ pub fn run(port: u16, dir: &Path, words: &[&str], input: &[u8]) -> Ran {
     let mut command = shell(port, dir);
     command.arg("--quiet").args(words).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
     let mut child = command.spawn().unwrap();
-    // Whoever reads nothing may have ended already.
+    // A command that reads no input may have exited already.
     let _ = child.stdin.take().unwrap().write_all(input);
     let output = child.wait_with_output().unwrap();
     let code = output.status.code().expect("no signal has ended it");

@@ -1,5 +1,4 @@
-//! A terminal window of a chosen size with a program in it, and what stands there: whatever the program sends is carried out as a terminal
-//! does it.
+//! A terminal emulator of a chosen size that runs a program.
 
 use super::PATIENCE;
 use rexpect::process::PtyProcess;
@@ -31,7 +30,7 @@ impl Window {
         let number = |count| NonZeroU16::new(count).unwrap();
         let shown = Arc::new(Mutex::new(vt100::Parser::new(number(rows), number(columns), 0)));
         let (mut output, parser) = (process.get_file_handle().unwrap(), shown.clone());
-        // Ends with the program: then nothing can be read any more.
+        // The read fails when the program exits.
         std::thread::spawn(move || {
             let mut bytes = [0; 4096];
             while let Ok(count @ 1..) = output.read(&mut bytes) {
@@ -40,16 +39,16 @@ impl Window {
         });
         Window { process, terminal, shown }
     }
-    /// What stands there now.
+    /// The current screen.
     pub fn screen(&self) -> vt100::Screen {
         self.shown.lock().unwrap().screen().clone()
     }
-    /// Its rows as text, without blanks at their ends.
+    /// The rows as text, without trailing spaces.
     pub fn rows(&self) -> Vec<String> {
         let screen = self.screen();
         screen.rows(0, screen.size().1.get()).map(|row| row.trim_end().to_owned()).collect()
     }
-    /// Waits until it looks so.
+    /// Waits until the screen satisfies `is_so`.
     pub fn becomes(&self, what: &str, is_so: impl Fn(&vt100::Screen) -> bool) {
         let end = Instant::now() + PATIENCE;
         while !is_so(&self.screen()) {
@@ -57,7 +56,7 @@ impl Window {
             std::thread::sleep(Duration::from_millis(10));
         }
     }
-    /// Waits for a text, which may go on in the next row.
+    /// Waits for a text, which may wrap.
     pub fn shows(&self, text: &str) {
         self.becomes(text, |screen| screen.contents().contains(text));
     }
@@ -69,12 +68,12 @@ impl Window {
         self.shown.lock().unwrap().set_size(number(rows), number(columns));
         tcsetwinsize(&self.terminal, size(columns, rows)).unwrap();
     }
-    /// Whether keys come in lines, and Ctrl-C is a signal: as programs find a terminal, and are to leave it.
+    /// Whether the terminal is in canonical mode with signals, as a program must leave it.
     pub fn is_plain(&self) -> bool {
         let modes = tcgetattr(&self.terminal).unwrap().local_modes;
         modes.contains(LocalModes::ICANON | LocalModes::ISIG)
     }
-    /// Until the program has ended well.
+    /// Waits for a successful exit.
     pub fn ends(&self) {
         self.ends_with(0);
     }
@@ -82,7 +81,7 @@ impl Window {
         let status = format!("{:?}", self.process.wait().unwrap());
         assert!(status.contains("Exited") && status.ends_with(&format!(", {code})")), "{status}");
     }
-    /// Ends the program from elsewhere.
+    /// Sends the program a termination signal.
     pub fn terminate(&mut self) {
         self.process.signal(rexpect::process::Signal::SIGTERM).unwrap();
     }

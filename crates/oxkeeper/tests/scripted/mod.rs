@@ -1,4 +1,4 @@
-//! Members of an ensemble that a test plays: their votes, and the packets of the quorum port, on either side of it.
+//! Scripted ensemble members: their votes, and the quorum port's packets, as a learner or a leader.
 #![allow(dead_code)]
 
 use crate::processes::{PATIENCE, Trio, eventually};
@@ -13,9 +13,9 @@ use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-/// The member that tests play.
+/// The ID of the scripted member.
 pub const SCRIPTED: usize = 3;
-/// As much as any packet of a test.
+/// Larger than any packet in a test.
 const PACKET_BYTES_MAX: usize = 16 << 20;
 
 /// One connection of the quorum port.
@@ -35,7 +35,7 @@ impl Link {
     pub fn dial(port: u16) -> Link {
         Link::of(TcpStream::connect(("127.0.0.1", port)).unwrap())
     }
-    /// The next that dials.
+    /// Accepts the next connection.
     pub fn accept(listener: &TcpListener) -> Link {
         listener.set_nonblocking(true).unwrap();
         let mut socket = None;
@@ -45,18 +45,18 @@ impl Link {
         });
         Link::of(socket.unwrap().0)
     }
-    /// Unless nobody listens just now.
+    /// `None` if the port is closed.
     pub fn try_dial(port: u16) -> Option<Link> {
         TcpStream::connect(("127.0.0.1", port)).ok().map(Link::of)
     }
-    /// Of our end, which is the name that the other end has for us.
+    /// The local address, which the peer's log names.
     pub fn address(&self) -> SocketAddr {
         self.socket.local_addr().unwrap()
     }
     pub fn send(&mut self, packet: &Packet) {
         assert!(self.try_send(packet), "closed before {packet:?}");
     }
-    /// Whether the other end had not closed it yet.
+    /// Returns false if the peer has closed the connection.
     pub fn try_send(&mut self, packet: &Packet) -> bool {
         let mut bytes = Vec::new();
         packet.write(&mut bytes);
@@ -68,11 +68,11 @@ impl Link {
     pub fn send_bytes(&mut self, bytes: &[u8]) {
         self.socket.write_all(bytes).unwrap();
     }
-    /// Nothing more will be sent.
+    /// Shuts down the write side.
     pub fn end_sending(&self) {
         self.socket.shutdown(Shutdown::Write).unwrap();
     }
-    /// The next packet; `None` once it is closed, in order or by a reset.
+    /// The next packet; `None` after a close or a reset.
     pub fn next(&mut self) -> Option<Packet> {
         loop {
             if let PacketRead::Whole { packet, consumed } =
@@ -103,7 +103,7 @@ impl Link {
         assert_eq!(packet.name(), what, "{packet:?}");
         packet
     }
-    /// Whatever comes is taken, without an answer, until the other side closes: what that was.
+    /// Returns all packets until the peer closes the connection, without responding.
     pub fn closed(&mut self) -> Vec<Packet> {
         std::iter::from_fn(|| self.next()).collect()
     }
@@ -141,16 +141,16 @@ pub fn follower_info(server: i64) -> Packet {
 }
 
 impl Link {
-    /// Dials a leader and goes through discovery with this as the last zxid: the epoch.
+    /// Connects to a leader, completes discovery with this last zxid, and returns the epoch.
     pub fn discover(port: u16, server: i64, last_zxid: Zxid) -> (Link, Epoch) {
         let mut link = Link::dial(port);
         link.send(&follower_info(server));
         let Packet::LeaderInfo { epoch, .. } = link.expect("LEADERINFO") else { unreachable!() };
-        // As one that has promised it before: it does not count for a quorum.
+        // As a learner that has already accepted the epoch, which does not count for a quorum.
         link.send(&Packet::AckEpoch(AckEpoch { current_epoch: None, last_zxid, kept: None }));
         (link, epoch)
     }
-    /// What a leader sends up to NEWLEADER, the raw stream of a snapshot left out.
+    /// The leader's packets up to NEWLEADER, without a snapshot's raw bytes.
     pub fn history(&mut self) -> Vec<Packet> {
         let mut history = Vec::new();
         loop {
@@ -166,7 +166,7 @@ impl Link {
             }
         }
     }
-    /// A learner that has all that the leader has, up to UPTODATE.
+    /// Joins as a learner that is caught up, and reads up to UPTODATE.
     pub fn in_sync(port: u16, server: i64) -> (Link, Epoch) {
         let (mut link, epoch) = Link::discover(port, server, Zxid::NONE);
         link.history();
@@ -182,7 +182,7 @@ impl Link {
 
 // ---- as a leader
 
-/// Member 3 as everybody's leader: it wins every election of the server at this port, whenever that looks for a leader.
+/// Member 3 as a candidate that wins every election of the server at this port.
 pub struct Candidate {
     votes: Arc<Mutex<Vec<TcpStream>>>,
     stop: Arc<AtomicBool>,
@@ -191,7 +191,7 @@ pub struct Candidate {
 }
 
 impl Candidate {
-    /// Of server 1.
+    /// For server 1.
     pub fn of(trio: &Trio) -> Candidate {
         let quorum_port = TcpListener::bind(("127.0.0.1", trio.peer_port(SCRIPTED, false))).unwrap();
         Candidate::with(quorum_port, trio.peer_port(1, true))
@@ -204,7 +204,7 @@ impl Candidate {
                 while !stop.load(Ordering::Relaxed) {
                     if let Ok(socket) = TcpStream::connect(("127.0.0.1", election_port)) {
                         votes.lock().unwrap().push(socket.try_clone().unwrap());
-                        // Ends when the server does, or the test.
+                        // Ends with the server or the test.
                         let _ = be_elected(socket);
                     }
                     std::thread::sleep(Duration::from_millis(20));
@@ -230,7 +230,7 @@ impl Drop for Candidate {
     }
 }
 
-/// Answers every vote for somebody else with a better one for ourselves in the same round.
+/// Responds to each vote for another member with a better vote for itself in the same round.
 fn be_elected(mut socket: TcpStream) -> io::Result<()> {
     let leader = ServerId(SCRIPTED as i64);
     let mut bytes = Vec::new();
@@ -256,14 +256,14 @@ fn be_elected(mut socket: TcpStream) -> io::Result<()> {
 }
 
 impl Link {
-    /// As a leader: discovery with a follower; what it has.
+    /// Completes discovery as the leader, and returns the follower's state.
     pub fn lead(&mut self, epoch: i64) -> AckEpoch {
         self.expect("FOLLOWERINFO");
         self.send(&Packet::LeaderInfo { epoch: Epoch(epoch), protocol_version: LEARNER_PROTOCOL });
         let Packet::AckEpoch(ack) = self.expect("ACKEPOCH") else { unreachable!() };
         ack
     }
-    /// The follower has all that we have, and serves.
+    /// Treats the follower as caught up, so that it serves.
     pub fn establish(&mut self, epoch: i64) {
         let ack = self.lead(epoch);
         self.send(&Packet::Diff { zxid: ack.last_zxid });
@@ -274,9 +274,9 @@ impl Link {
     }
 }
 
-// ---- ports that do not answer
+// ---- unresponsive ports
 
-/// A port whose queue of connections is full: whoever dials waits, until this is dropped or [`FullPort::free`] makes room.
+/// A port with a full backlog. Connects hang until this is dropped or [`FullPort::free`] is called.
 pub struct FullPort {
     listener: TcpListener,
     fillers: Vec<socket2::Socket>,
@@ -291,7 +291,7 @@ impl FullPort {
         listener.listen(0).unwrap();
         let mut fillers = Vec::new();
         let mut hung = 0;
-        // On the loopback device a connection is there at once, or waits for room.
+        // On loopback a connect completes at once, unless the backlog is full.
         while hung < 3 {
             let filler = socket2::Socket::new(socket2::Domain::IPV4, socket2::Type::STREAM, None).unwrap();
             hung += u32::from(filler.connect_timeout(&address.into(), Duration::from_millis(100)).is_err());
@@ -299,24 +299,24 @@ impl FullPort {
         }
         FullPort { listener: listener.into(), fillers }
     }
-    /// From here on it is a port like any other.
+    /// Empties the backlog, and returns the listener.
     pub fn free(self) -> TcpListener {
         drop(self.fillers);
         socket2::SockRef::from(&self.listener).listen(128).unwrap();
-        // Those that were there are gone; a server that dialled meanwhile dials again.
+        // The queued connections are closed; a server that connected meanwhile retries.
         self.listener.set_nonblocking(true).unwrap();
         while self.listener.accept().is_ok() {}
         self.listener
     }
 }
 
-/// A server may be later than a limit says, and hardly earlier: its clock says when it last looked.
+/// A timeout may fire late, and only slightly early, because the server caches its clock.
 pub fn assert_passed(since: Instant, limit: Duration, what: &str) {
     let passed = since.elapsed();
     assert!(passed >= limit / 2, "{what}: after {passed:?}, the limit is {limit:?}");
 }
 
-/// Bytes of a packet whose header says so, with nothing that it would promise.
+/// Encodes a packet without checking that its data fits its type.
 pub fn raw_packet(kind: i32, zxid: i64, data: Option<&[u8]>) -> Bytes {
     let length = data.map_or(-1, |data| data.len() as i32);
     let parts = [
