@@ -24,7 +24,7 @@ fn read(dir: &Path) -> String {
 }
 
 #[test]
-fn every_operation_leaves_the_recorded_lines_of_the_reference() {
+fn every_operation_logs_zookeepers_recorded_lines() {
     let scratch = Scratch::new("audit");
     let logs = scratch.0.join("logs");
     let server = Single::start(&scratch.config(&audited(&logs, "extendedTypesEnabled=true")));
@@ -35,7 +35,7 @@ fn every_operation_leaves_the_recorded_lines_of_the_reference() {
 }
 
 #[test]
-fn a_server_that_does_not_start_says_so() {
+fn a_failed_start_is_audited() {
     let scratch = Scratch::new("audit-start");
     let taken = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let port = taken.local_addr().unwrap().port();
@@ -47,7 +47,7 @@ fn a_server_that_does_not_start_says_so() {
 }
 
 #[test]
-fn each_server_of_an_ensemble_tells_of_its_own_clients_and_all_of_what_a_session_leaves() {
+fn members_audit_their_own_clients_and_all_ephemeral_deletions() {
     let mut trio = Trio::new("audit-trio", |id, text, trio| text + &audited(&trio.dir().join(format!("logs{id}")), ""));
     (1..=3).for_each(|id| trio.start_again(id));
     trio.wait_for_leader(3);
@@ -77,7 +77,7 @@ fn each_server_of_an_ensemble_tells_of_its_own_clients_and_all_of_what_a_session
 
 /// An unread pipe simulates a hung disk.
 #[test]
-fn nobody_waits_for_a_log_that_hangs_and_what_is_missing_is_counted() {
+fn a_hung_audit_log_blocks_no_request_and_counts_dropped_entries() {
     let scratch = Scratch::new("audit-hangs");
     let pipe = scratch.0.join("zookeeper_audit.log");
     assert!(Command::new("mkfifo").arg(&pipe).status().unwrap().success());

@@ -157,7 +157,7 @@ fn siege(server: &Single, client: &Client, waves: usize) -> Duration {
 }
 
 #[test]
-fn ten_thousand_bad_connections_harm_nobody() {
+fn ten_thousand_bad_connections_harm_no_other_client() {
     let scratch = Scratch::new("bad-input");
     let mut server = Single::start(&scratch.config("maxClientCnxns=0\nnio.sessionlessCnxnTimeout=500"));
     let client = server.client();

@@ -73,7 +73,7 @@ fn wave(trio: &Trio, number: u64) {
 }
 
 #[test]
-fn bad_peers_disturb_nobody() {
+fn bad_peers_do_not_disturb_the_ensemble() {
     let mut trio = Trio::start("bad-peers");
     let (leader, followers) = trio.wait_for_leader(3);
     let client = trio.client(followers[0]);

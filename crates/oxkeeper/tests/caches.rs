@@ -98,7 +98,7 @@ async fn direct(server: &Single) -> Client {
 }
 
 #[tokio::test]
-async fn a_node_is_followed_from_before_it_is_there_until_it_is_gone() {
+async fn a_node_cache_follows_creation_and_deletion() {
     let (_scratch, server) = single("caches-node", "");
     let (client, other) = (direct(&server).await, direct(&server).await);
     other.create("/app", "", CreateMode::Persistent).await.unwrap();
@@ -132,7 +132,7 @@ async fn a_node_is_followed_from_before_it_is_there_until_it_is_gone() {
 }
 
 #[tokio::test]
-async fn a_tree_is_kept_below_a_view_with_what_comes_and_goes() {
+async fn a_tree_cache_follows_changes_under_a_chroot() {
     let (_scratch, server) = single("caches-tree", "");
     let (client, other) = (direct(&server).await, direct(&server).await);
     for path in ["/app", "/app/a", "/app/a/b", "/apple"] {
@@ -160,7 +160,7 @@ async fn a_tree_is_kept_below_a_view_with_what_comes_and_goes() {
 }
 
 #[tokio::test]
-async fn what_happened_while_it_was_cut_off_is_told_as_exact_differences() {
+async fn changes_during_an_outage_are_reported_as_exact_differences() {
     let (_scratch, server) = single("caches-cut", "");
     let gate = Gate::to(server.port);
     let (client, other) = (connect(&gate.address()).await, direct(&server).await);
@@ -206,7 +206,7 @@ async fn what_happened_while_it_was_cut_off_is_told_as_exact_differences() {
 }
 
 #[tokio::test]
-async fn the_end_of_the_session_is_the_end_of_a_cache_and_of_its_streams() {
+async fn session_expiry_ends_a_cache_and_its_streams() {
     let (_scratch, server) = single("caches-end", "tickTime=200");
     let gate = Gate::to(server.port);
     let builder = Client::builder().session_timeout(Duration::from_secs(4)).request_timeout(PATIENCE);
@@ -238,7 +238,7 @@ async fn the_end_of_the_session_is_the_end_of_a_cache_and_of_its_streams() {
 }
 
 #[tokio::test]
-async fn a_slow_reader_is_given_everything_in_the_place_of_what_it_missed() {
+async fn a_slow_reader_gets_a_snapshot_instead_of_missed_events() {
     let (_scratch, server) = single("caches-slow", "");
     let (client, other) = (direct(&server).await, direct(&server).await);
     other.create("/t", "", CreateMode::Persistent).await.unwrap();
@@ -258,7 +258,7 @@ async fn a_slow_reader_is_given_everything_in_the_place_of_what_it_missed() {
 }
 
 #[tokio::test]
-async fn a_server_without_persistent_watches_and_bulk_reads_does_as_well() {
+async fn caches_work_without_persistent_watches_and_multi_read() {
     let (_scratch, server) = single("caches-older", "");
     let gate = Gate::to_older(server.port);
     let (client, other) = (connect(&gate.address()).await, direct(&server).await);
@@ -281,7 +281,7 @@ async fn a_server_without_persistent_watches_and_bulk_reads_does_as_well() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_cache_goes_from_server_to_server_as_they_are_killed() {
+async fn a_cache_fails_over_when_servers_are_killed() {
     let mut trio = Trio::start("caches-trio");
     trio.wait_for_leader(3);
     let all = (1..=3).map(|id| format!("127.0.0.1:{}", trio.port(id))).collect::<Vec<_>>().join(",");
@@ -315,7 +315,7 @@ async fn a_cache_goes_from_server_to_server_as_they_are_killed() {
 
 /// A node may be recreated between two reads, one of which saw it missing. The cache must keep following it.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_server_without_persistent_watches_keeps_telling_of_what_came_back_at_once() {
+async fn a_recreated_node_is_followed_without_persistent_watches() {
     let (_scratch, server) = single("caches-back", "");
     let gate = Gate::to_older(server.port);
     let (client, other) = (connect(&gate.address()).await, direct(&server).await);

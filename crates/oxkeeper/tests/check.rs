@@ -119,7 +119,7 @@ fn reports_properties_that_only_the_running_server_has() {
 }
 
 #[test]
-fn judges_the_sasl_set_up() {
+fn checks_the_sasl_set_up() {
     use crate::login::{JAAS, PROVIDER};
     let scratch = Scratch::new("check-sasl");
     let jaas = scratch.0.join("jaas.conf");
@@ -178,7 +178,7 @@ fn an_unwritable_audit_log_fails_only_if_its_location_is_certain() {
 }
 
 #[test]
-fn judges_settings_stores_and_directories() {
+fn checks_settings_stores_and_directories() {
     let scratch = Scratch::new("check-settings");
     let jaas = scratch.0.join("jaas.conf");
     fs::write(&jaas, "Server { a.Module required; };").unwrap();

@@ -18,7 +18,7 @@ async fn event(stream: &mut oxkeeper_client::WatchStream) -> (EventType, String)
 }
 
 #[tokio::test]
-async fn requests_are_in_line_from_the_call_that_makes_them() {
+async fn requests_are_queued_when_called() {
     let (_scratch, server) = single("client-order", "");
     let client = connect(&format!("127.0.0.1:{}", server.port)).await;
     client.create("/a", "", CreateMode::Persistent).await.unwrap();
@@ -48,7 +48,7 @@ impl Transport for KeepsBack {
 }
 
 #[tokio::test]
-async fn a_connection_that_keeps_bytes_back_is_asked_to_send_them() {
+async fn a_buffering_transport_is_flushed() {
     let (_scratch, server) = single("client-flush", "");
     let builder = Client::builder().connect_timeout(PATIENCE).transport(KeepsBack);
     let client = soon("session", builder.connect(&format!("127.0.0.1:{}", server.port))).await.unwrap();
@@ -99,7 +99,7 @@ async fn transactions_and_reads_of_several_nodes() {
 }
 
 #[tokio::test]
-async fn streams_tell_what_they_were_asked_for_and_end_on_the_server_with_the_last() {
+async fn streams_deliver_their_events_and_the_last_removes_the_watch() {
     let (_scratch, server) = single("client-streams", "");
     let client = connect(&format!("127.0.0.1:{}", server.port)).await;
     let mut node = client.watch("/a").await.unwrap();
@@ -133,7 +133,7 @@ async fn streams_tell_what_they_were_asked_for_and_end_on_the_server_with_the_la
 }
 
 #[tokio::test]
-async fn a_stream_says_where_it_may_have_missed_something_and_only_there() {
+async fn a_stream_reports_a_gap_only_if_events_may_be_missing() {
     let (_scratch, server) = single("client-gap", "");
     let gate = Gate::to(server.port);
     let client = connect(&gate.address()).await;
@@ -174,7 +174,7 @@ async fn event_or_gap(stream: &mut oxkeeper_client::WatchStream, kind: EventType
 }
 
 #[tokio::test]
-async fn streams_from_a_server_without_persistent_watches_miss_nothing_in_silence() {
+async fn streams_without_persistent_watches_report_every_gap() {
     let (_scratch, server) = single("client-older", "");
     let gate = Gate::to_older(server.port);
     let client = connect(&gate.address()).await;
@@ -247,7 +247,7 @@ async fn the_end_of_a_session_is_a_state_an_error_and_the_end_of_streams() {
 }
 
 #[tokio::test]
-async fn what_cannot_be_sent_is_refused_before_it_is() {
+async fn invalid_requests_fail_before_they_are_sent() {
     let (_scratch, server) = single("client-refused", "");
     let client = connect(&format!("127.0.0.1:{}", server.port)).await;
     for wrong in ["", "a", "/a/", "/a//b", "/a/../b"] {
@@ -263,7 +263,7 @@ async fn what_cannot_be_sent_is_refused_before_it_is() {
 }
 
 #[tokio::test]
-async fn all_events_of_a_session_come_in_order_and_before_the_answers_behind_them() {
+async fn events_arrive_in_order_and_before_later_responses() {
     let (_scratch, server) = single("client-events", "");
     let client = connect(&format!("127.0.0.1:{}", server.port)).await;
     client.create("/app", "", CreateMode::Persistent).await.unwrap();
@@ -284,7 +284,7 @@ async fn all_events_of_a_session_come_in_order_and_before_the_answers_behind_the
 }
 
 #[tokio::test]
-async fn an_impatient_client_does_not_wait_for_servers_that_are_not_there() {
+async fn a_fail_fast_client_does_not_wait_for_unreachable_servers() {
     let (_scratch, server) = single("client-impatient", "");
     let gate = Gate::to(server.port);
     let hosts = format!("127.0.0.1:{}", gate.port()).parse().unwrap();
@@ -306,7 +306,7 @@ async fn an_impatient_client_does_not_wait_for_servers_that_are_not_there() {
 }
 
 #[tokio::test]
-async fn a_tree_is_deleted_from_below_and_what_is_not_there_is_fine() {
+async fn recursive_delete_removes_leaves_first_and_ignores_missing_nodes() {
     let (_scratch, server) = single("client-delete-all", "");
     let root = connect(&format!("127.0.0.1:{}", server.port)).await;
     root.create("/app", "", CreateMode::Persistent).await.unwrap();
@@ -328,7 +328,7 @@ async fn a_tree_is_deleted_from_below_and_what_is_not_there_is_fine() {
 }
 
 #[tokio::test]
-async fn a_server_that_talks_nonsense_or_nothing_is_left_for_another() {
+async fn the_client_leaves_a_silent_or_malformed_server() {
     let (_scratch, server) = single("client-nonsense", "");
     let babbler = TcpListener::bind("127.0.0.1:0").unwrap();
     let silent = TcpListener::bind("127.0.0.1:0").unwrap();

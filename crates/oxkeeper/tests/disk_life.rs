@@ -19,7 +19,7 @@ fn newest(data: &Path) -> i64 {
 }
 
 #[test]
-fn a_snapshot_that_fails_stops_nobody_and_is_tried_again() {
+fn a_failed_snapshot_blocks_no_client_and_is_retried() {
     let scratch = Scratch::new("failing-snapshots");
     let config = scratch.config("snapCount=20");
     let data = scratch.0.join("data");
@@ -59,7 +59,7 @@ fn a_snapshot_that_fails_stops_nobody_and_is_tried_again() {
 }
 
 #[test]
-fn a_running_server_purges_old_files_again_and_again() {
+fn a_running_server_purges_periodically() {
     let scratch = Scratch::new("purging");
     // ZooKeeper 3.10 accepts units too; a bare number is hours.
     let config = scratch.config("snapCount=4\nautopurge.snapRetainCount=3\nautopurge.purgeInterval=100ms");
@@ -164,7 +164,7 @@ fn an_observer_with_sync_enabled_false_keeps_no_log_and_writes_no_snapshots() {
 }
 
 #[test]
-fn a_start_writes_no_snapshot_of_a_short_log_and_one_of_a_log_that_is_due() {
+fn a_start_writes_a_snapshot_only_after_a_long_log() {
     let scratch = Scratch::new("starts");
     let data = scratch.0.join("data");
     let server = Single::start(&scratch.config("snapCount=1000"));
@@ -183,7 +183,7 @@ fn a_start_writes_no_snapshot_of_a_short_log_and_one_of_a_log_that_is_due() {
 
 /// No member can vote, so no leader can repair them.
 #[test]
-fn three_members_that_have_each_lost_something_else_get_it_from_each_other() {
+fn three_members_with_different_losses_repair_each_other() {
     repair_each_other(Trio::start("holes"));
 }
 

@@ -65,7 +65,7 @@ fn a_server_that_lost_its_data_is_given_a_snapshot() {
 }
 
 #[test]
-fn a_server_that_is_given_a_snapshot_shows_the_zxid_of_its_leader_though_nothing_is_written() {
+fn an_idle_follower_shows_the_leaders_zxid_after_a_snapshot() {
     let mut ensemble = Trio::start("zxid-shown");
     let (first, _) = ensemble.wait_for_leader(3);
     ensemble.client(first).create("/a", b"", CreateMode::Persistent).unwrap();
@@ -82,7 +82,7 @@ fn a_server_that_is_given_a_snapshot_shows_the_zxid_of_its_leader_though_nothing
 }
 
 #[test]
-fn without_a_quorum_nobody_is_served_and_commands_say_so() {
+fn without_a_quorum_no_client_is_served_and_commands_report_it() {
     let mut ensemble = Trio::start("no-quorum");
     let (leader, followers) = ensemble.wait_for_leader(3);
     ensemble.kill(followers[0]);
@@ -107,7 +107,7 @@ fn without_a_quorum_nobody_is_served_and_commands_say_so() {
 }
 
 #[test]
-fn commands_and_the_log_say_who_leads_who_follows_and_who_is_in_sync() {
+fn commands_and_the_log_report_roles_and_synced_followers() {
     let mut ensemble = Trio::start("commands");
     let (leader, followers) = ensemble.wait_for_leader(3);
     let (follower, has) = (followers[0], |id, word: &str, line: &str| {

@@ -15,7 +15,7 @@ fn config_node(client: &Client) -> String {
 }
 
 #[test]
-fn names_are_members_too_and_one_that_cannot_be_looked_up_is_a_server_that_is_down() {
+fn an_unresolvable_member_name_counts_as_a_server_that_is_down() {
     let mut trio = Trio::new("names", |_, text, _| {
         let text = text.replace("=127.0.0.1:", "=localhost:");
         text.replace("server.3=localhost", "server.3=no-such-host.invalid")
@@ -51,7 +51,7 @@ fn listed(trio: &Trio) -> String {
 }
 
 #[test]
-fn members_stand_in_a_file_of_their_own_which_is_left_alone() {
+fn a_dynamic_configuration_file_is_read_and_not_rewritten() {
     let mut trio = Trio::new("dynamic", |id, text, trio| with_dynamic_file(id, &text, trio));
     let before: Vec<String> = (1..=3).map(|id| std::fs::read_to_string(trio.config(id)).unwrap()).collect();
     (1..=3).for_each(|id| trio.start_again(id));
@@ -64,7 +64,7 @@ fn members_stand_in_a_file_of_their_own_which_is_left_alone() {
 }
 
 #[test]
-fn with_reconfig_enabled_the_list_gets_a_version_and_a_file_that_the_next_start_reads() {
+fn with_reconfig_enabled_the_membership_is_versioned_and_stored() {
     let mut trio =
         Trio::new("versions", |id, text, trio| with_dynamic_file(id, &text, trio) + "reconfigEnabled=true\n");
     let before: Vec<String> = (1..=3).map(|id| std::fs::read_to_string(trio.config(id)).unwrap()).collect();
@@ -90,7 +90,7 @@ fn with_reconfig_enabled_the_list_gets_a_version_and_a_file_that_the_next_start_
 }
 
 #[test]
-fn a_member_with_several_addresses_is_reached_at_the_one_that_answers() {
+fn a_member_with_several_addresses_is_reached_at_the_live_one() {
     let mut trio = Trio::new("addresses", |id, text, _| {
         // The other members get 127.0.0.9, where nothing listens.
         let own = format!("server.{id}=");
@@ -122,7 +122,7 @@ fn with_addresses(text: &str, addresses: impl Fn(&str) -> String) -> String {
 }
 
 #[test]
-fn an_address_of_its_own_that_cannot_be_had_keeps_no_server_from_an_ensemble() {
+fn a_member_joins_although_one_of_its_addresses_cannot_be_bound() {
     let v6 = std::fs::read_to_string("/proc/net/if_inet6").is_ok_and(|text| text.contains("00000001 01"));
     for host in ["127.0.0.1", "[::1]"].into_iter().filter(|host| v6 || *host != "[::1]") {
         let name = if host == "[::1]" { "unreachable-6" } else { "unreachable-4" };
@@ -169,7 +169,7 @@ fn swallow_connections(port: u16) -> (TcpListener, Vec<std::net::TcpStream>) {
 }
 
 #[test]
-fn an_address_that_swallows_what_is_sent_there_does_not_hold_up_the_dial_to_the_leader() {
+fn a_hanging_address_does_not_delay_the_connection_to_the_leader() {
     let mut trio = Trio::new("swallowed", |id, text, _| {
         let own = format!("server.{id}=127.0.0.1:");
         let text = text.replace(&own, &format!("server.{id}=127.0.0.9:"));
@@ -198,7 +198,7 @@ fn clients_are_served_at_an_ipv6_address_with_a_scope() {
 }
 
 #[test]
-fn a_client_port_that_is_taken_ends_the_start_of_a_member_before_it_looks_for_a_leader() {
+fn an_occupied_client_port_fails_the_start_before_the_election() {
     let mut trio = Trio::new("taken-client-port", |_, text, _| text);
     let taken = TcpListener::bind(("127.0.0.1", trio.port(1))).unwrap();
     trio.start_again(1);
@@ -208,7 +208,7 @@ fn a_client_port_that_is_taken_ends_the_start_of_a_member_before_it_looks_for_a_
 }
 
 #[test]
-fn a_member_that_trusts_a_log_without_a_snapshot_writes_one_so_that_the_next_start_need_not() {
+fn a_member_started_with_trust_empty_writes_a_snapshot() {
     let mut trio = Trio::start("trust-empty");
     let snapshots = |trio: &Trio, id: usize| {
         let files = std::fs::read_dir(trio.data(id).join("version-2")).unwrap();
@@ -245,7 +245,7 @@ fn a_member_that_trusts_a_log_without_a_snapshot_writes_one_so_that_the_next_sta
 }
 
 #[test]
-fn without_a_quorum_clients_that_only_read_are_served_where_that_is_enabled() {
+fn read_only_mode_serves_readers_without_a_quorum() {
     let mut trio = Trio::new("read-only", |_, text, _| {
         text.replace("tickTime=2000", "tickTime=500") + "readonlymode.enabled=true\n"
     });
@@ -283,7 +283,7 @@ fn without_a_quorum_clients_that_only_read_are_served_where_that_is_enabled() {
 }
 
 #[test]
-fn a_server_that_served_only_readers_comes_back_to_an_ensemble_that_has_had_writes() {
+fn a_read_only_server_rejoins_and_catches_up() {
     let mut trio = Trio::new("read-only-return", |_, text, _| {
         text.replace("tickTime=2000", "tickTime=500") + "readonlymode.enabled=true\n"
     });
@@ -328,7 +328,7 @@ fn a_server_that_served_only_readers_comes_back_to_an_ensemble_that_has_had_writ
 }
 
 #[test]
-fn the_leader_removes_empty_containers_and_old_nodes_everywhere_and_so_does_the_next_one() {
+fn successive_leaders_reap_empty_containers_and_ttl_nodes() {
     let mut trio =
         Trio::new("reaper", |_, text, _| text + "znode.container.checkIntervalMs=200\nextendedTypesEnabled=true\n");
     (1..=3).for_each(|id| trio.start_again(id));
@@ -363,7 +363,7 @@ fn the_leader_removes_empty_containers_and_old_nodes_everywhere_and_so_does_the_
 }
 
 #[test]
-fn a_leader_that_is_not_to_serve_leaves_the_clients_to_the_others() {
+fn a_dedicated_leader_serves_no_clients() {
     let mut trio = Trio::new("leader-serves", |_, text, _| text + "leaderServes=no\n");
     (1..=3).for_each(|id| trio.start_again(id));
     eventually("two follow", || (1..=3).filter(|id| trio.mode(*id).as_deref() == Some("follower")).count() == 2);
@@ -377,7 +377,7 @@ fn a_leader_that_is_not_to_serve_leaves_the_clients_to_the_others() {
 }
 
 #[test]
-fn a_port_for_other_servers_that_stays_taken_ends_the_start_with_14() {
+fn a_permanently_occupied_peer_port_exits_with_status_14() {
     let mut trio = Trio::new("taken", |_, text, _| text + "electionPortBindRetry=1\n");
     let taken = TcpListener::bind(("127.0.0.1", trio.peer_port(1, true))).unwrap();
     trio.start_again(1);
@@ -387,7 +387,7 @@ fn a_port_for_other_servers_that_stays_taken_ends_the_start_with_14() {
 }
 
 #[test]
-fn a_port_for_other_servers_that_is_taken_is_tried_again() {
+fn an_occupied_peer_port_is_retried() {
     let mut trio = Trio::new("taken-for-a-while", |_, text, _| text + "electionPortBindRetry=0\n");
     let taken = TcpListener::bind(("127.0.0.1", trio.peer_port(1, true))).unwrap();
     (1..=3).for_each(|id| trio.start_again(id));

@@ -82,7 +82,7 @@ fn start(config: &Path, more: &[&str]) -> (bool, String) {
 }
 
 #[test]
-fn the_verdict_is_what_a_start_then_does() {
+fn verify_predicts_the_result_of_a_start() {
     let scratch = Scratch::new("verdicts");
     let config = killed_server(&scratch);
     let dir = scratch.0.join("data/version-2");
@@ -140,7 +140,7 @@ fn the_verdict_is_what_a_start_then_does() {
 }
 
 #[test]
-fn a_refused_start_goes_on_with_the_option_that_it_names_and_nothing_is_gone() {
+fn a_refused_start_succeeds_with_the_advised_option_and_deletes_nothing() {
     // A log with a corrupt record in the middle.
     let scratch = Scratch::new("accepted");
     let config = killed_server(&scratch);
@@ -204,7 +204,7 @@ fn the_hash_is_the_same_from_a_server_and_from_its_files() {
 
 #[test]
 #[ignore = "needs Java: the part `tools` of the tests runs it"]
-fn a_server_of_the_reference_tells_the_hash_that_its_files_have() {
+fn zookeeper_reports_the_hash_of_its_files() {
     let (scratch, port) = (Scratch::new("hash-reference"), free_ports(1)[0]);
     let lines = format!("clientPort={port}\n4lw.commands.whitelist=*\nadmin.enableServer=false\nsnapCount=100");
     let mut command = Command::new("../../tests/reference/zookeeper");

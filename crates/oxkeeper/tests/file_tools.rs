@@ -99,7 +99,7 @@ const CASES: &[&str] = &[
 ];
 
 #[test]
-fn the_tools_do_what_the_references_do() {
+fn the_tools_match_zookeepers() {
     let scratch = Scratch::new("file-tools");
     let java = std::env::var("OXKEEPER_TOOLS_JAVA").ok();
     let records = java.is_some() && std::env::var("OXKEEPER_TOOLS_RECORD").is_ok();
@@ -298,7 +298,7 @@ fn a_log_that_is_chopped_at_its_last_transaction_is_whole() {
 }
 
 #[test]
-fn cleanup_removes_what_the_references_removes_and_says_so() {
+fn cleanup_removes_and_lists_the_same_files_as_zookeeper() {
     // Five snapshots with their logs.
     let scratch = Scratch::new("file-cleanup");
     let java = std::env::var("OXKEEPER_TOOLS_JAVA").ok();

@@ -39,7 +39,7 @@ async fn data(client: &Client, path: &str) -> Option<Vec<u8>> {
 }
 
 #[tokio::test]
-async fn a_kept_node_comes_back_with_its_data_until_it_is_closed() {
+async fn a_persistent_node_is_recreated_until_it_is_closed() {
     let (_scratch, server) = single("kept-back", "");
     let (client, other) = (direct(&server).await, direct(&server).await);
     other.create("/app", "", CreateMode::Persistent).await.unwrap();
@@ -69,7 +69,7 @@ async fn a_kept_node_comes_back_with_its_data_until_it_is_closed() {
 }
 
 #[tokio::test]
-async fn a_kept_node_keeps_its_number_and_has_no_twin_after_lost_answers() {
+async fn a_persistent_node_keeps_its_number_and_is_not_duplicated_by_lost_responses() {
     let (_scratch, server) = single("kept-number", "tickTime=200");
     let gate = Gate::to(server.port);
     let (client, other) = (short_lived(&gate.address()).await, direct(&server).await);
@@ -90,7 +90,7 @@ async fn a_kept_node_keeps_its_number_and_has_no_twin_after_lost_answers() {
 }
 
 #[tokio::test]
-async fn a_node_whose_creation_was_not_answered_is_found_and_one_that_comes_late_goes() {
+async fn an_unacknowledged_create_is_adopted_and_a_late_duplicate_deleted() {
     let (_scratch, server) = single("kept-lost", "tickTime=200");
     let gate = Gate::to(server.port);
     let (client, other) = (short_lived(&gate.address()).await, direct(&server).await);
@@ -120,7 +120,7 @@ async fn a_node_whose_creation_was_not_answered_is_found_and_one_that_comes_late
 }
 
 #[tokio::test]
-async fn an_outage_is_told_and_what_was_deleted_meanwhile_comes_back() {
+async fn an_outage_is_reported_and_a_deleted_node_recreated() {
     let (_scratch, server) = single("kept-outage", "");
     let gate = Gate::to(server.port);
     let (client, other) = (connect(&gate.address()).await, direct(&server).await);
@@ -151,7 +151,7 @@ async fn an_outage_is_told_and_what_was_deleted_meanwhile_comes_back() {
 }
 
 #[tokio::test]
-async fn a_kept_node_ends_with_its_session_and_a_new_one_waits_for_the_old() {
+async fn a_persistent_node_ends_with_its_session_and_its_successor_waits() {
     let (_scratch, server) = single("kept-end", "tickTime=200");
     let gate = Gate::to(server.port);
     let (client, other) = (short_lived(&gate.address()).await, direct(&server).await);
@@ -184,7 +184,7 @@ async fn a_kept_node_ends_with_its_session_and_a_new_one_waits_for_the_old() {
 }
 
 #[tokio::test]
-async fn what_the_server_refuses_is_the_end_of_a_kept_node() {
+async fn a_refused_request_ends_a_persistent_node() {
     let (_scratch, server) = single("kept-refused", "");
     let client = direct(&server).await;
     client.create("/e", "", CreateMode::Ephemeral).await.unwrap();
@@ -197,7 +197,7 @@ async fn what_the_server_refuses_is_the_end_of_a_kept_node() {
 }
 
 #[tokio::test]
-async fn a_node_with_a_time_to_live_is_touched_and_goes_some_time_after_its_program() {
+async fn a_ttl_node_is_refreshed_and_expires_after_its_owner() {
     let (_scratch, server) = single("kept-ttl", "extendedTypesEnabled=true\nznode.container.checkIntervalMs=50");
     let (client, other) = (direct(&server).await, direct(&server).await);
     let node = PersistentTtlNode::start(&client, "/jobs/nightly", "1", Duration::from_millis(800));
@@ -218,7 +218,7 @@ async fn a_node_with_a_time_to_live_is_touched_and_goes_some_time_after_its_prog
 }
 
 #[tokio::test]
-async fn members_of_a_group_see_each_other_come_change_and_go() {
+async fn group_members_see_joins_updates_and_leaves() {
     let (_scratch, server) = single("kept-group", "");
     let clients = [direct(&server).await, direct(&server).await, direct(&server).await];
     let mut members = Vec::new();
@@ -262,7 +262,7 @@ fn ids(provider: &ServiceProvider<Payload>) -> Vec<String> {
 }
 
 #[tokio::test]
-async fn services_are_registered_found_changed_and_taken_away() {
+async fn services_are_registered_found_updated_and_unregistered() {
     let (_scratch, server) = single("kept-services", "");
     let (client, other) = (direct(&server).await, direct(&server).await);
     let discovery = ServiceDiscovery::<Payload>::new(&client, "/services").payload_class("java.util.HashMap");
@@ -316,7 +316,7 @@ async fn services_are_registered_found_changed_and_taken_away() {
 }
 
 #[tokio::test]
-async fn a_provider_gives_what_is_up_by_its_strategy_through_outages() {
+async fn a_provider_selects_live_instances_through_outages() {
     let (_scratch, server) = single("kept-provider", "");
     let gate = Gate::to(server.port);
     let (client, other) = (connect(&gate.address()).await, direct(&server).await);

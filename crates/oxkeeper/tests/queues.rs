@@ -19,7 +19,7 @@ async fn names(client: &Client, dir: &str) -> Vec<String> {
 }
 
 #[tokio::test]
-async fn a_barrier_holds_everybody_until_it_is_removed() {
+async fn a_barrier_blocks_all_waiters_until_it_is_removed() {
     let (_scratch, server) = single("barrier", "");
     let (client, other) = (to(&server).await, to(&server).await);
     let barrier = Barrier::new(&client, "/deep/barrier");
@@ -86,7 +86,7 @@ async fn members_of_a_double_barrier_begin_and_end_together_round_after_round() 
 }
 
 #[tokio::test]
-async fn who_gives_up_entering_does_not_count() {
+async fn a_cancelled_entry_does_not_count() {
     let (_scratch, server) = single("double-barrier-patience", "");
     let client = to(&server).await;
     let barrier = DoubleBarrier::new(&client, "/rounds", 2);
@@ -131,7 +131,7 @@ async fn a_simple_queue_gives_its_items_in_their_order() {
 }
 
 #[tokio::test]
-async fn several_take_every_item_once() {
+async fn concurrent_consumers_take_every_item_once() {
     let (_scratch, server) = single("queue-crowd", "");
     const ITEMS: usize = 200;
     const TAKERS: usize = 4;
@@ -169,7 +169,7 @@ async fn several_take_every_item_once() {
 }
 
 #[tokio::test]
-async fn queues_of_curator_come_out_by_priority_by_time_and_go_by_id() {
+async fn curator_queues_order_by_priority_or_time_and_remove_by_id() {
     let (_scratch, server) = single("queue-kinds", "");
     let client = to(&server).await;
     let queue = PriorityQueue::new(&client, "/priority");
@@ -200,7 +200,7 @@ async fn queues_of_curator_come_out_by_priority_by_time_and_go_by_id() {
 }
 
 #[tokio::test]
-async fn what_is_no_item_is_handed_out_as_an_error_and_does_not_stop_the_queue() {
+async fn a_malformed_item_is_an_error_and_does_not_stop_the_queue() {
     let (_scratch, server) = single("queue-damaged", "");
     let client = to(&server).await;
     let queue = Queue::new(&client, "/jobs");
@@ -216,7 +216,7 @@ async fn what_is_no_item_is_handed_out_as_an_error_and_does_not_stop_the_queue()
 }
 
 #[tokio::test]
-async fn a_leased_item_is_nobody_elses_until_it_is_done_or_comes_back() {
+async fn a_leased_item_is_exclusive_until_it_is_completed_or_returned() {
     let (_scratch, server) = single("queue-lease", "");
     let (client, other) = (to(&server).await, to(&server).await);
     let queue = |client: &Client| Queue::new(client, "/jobs");
@@ -237,7 +237,7 @@ async fn a_leased_item_is_nobody_elses_until_it_is_done_or_comes_back() {
 }
 
 #[tokio::test]
-async fn who_is_cut_off_with_a_lease_gives_it_up_and_cannot_finish_late() {
+async fn a_disconnected_consumer_loses_its_lease_and_cannot_complete_it() {
     let (_scratch, server) = single("queue-lease-lost", "tickTime=200");
     let gate = Gate::to(server.port);
     let builder = Client::builder().session_timeout(Duration::from_secs(1)).request_timeout(PATIENCE);

@@ -38,7 +38,7 @@ fn output(child: &mut Child) -> impl Iterator<Item = String> + use<> {
 }
 
 #[test]
-fn it_starts_three_servers_says_how_to_go_on_and_keeps_the_data() {
+fn starts_three_servers_prints_next_steps_and_keeps_the_data() {
     let (scratch, base) = (Scratch::new("quickstart"), base(3));
     let connect = format!("127.0.0.1:{base},127.0.0.1:{},127.0.0.1:{}", base + 1, base + 2);
     let mut child = quickstart(&scratch.0, 3, base);

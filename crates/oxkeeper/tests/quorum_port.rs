@@ -163,7 +163,7 @@ fn a_learner_that_reads_its_snapshot_for_longer_than_init_limit_is_kept() {
 }
 
 #[test]
-fn a_learner_that_tells_its_id_and_its_version_alone_is_taken() {
+fn a_learner_that_sends_only_its_id_and_version_is_accepted() {
     // Like servers before 3.5, which send no membership version.
     let mut pair = Pair::start("short-introduction", 2000, 10, 5, "");
     let mut short = (SCRIPTED as i64).to_be_bytes().to_vec();
@@ -212,7 +212,7 @@ fn refused(leader: usize) -> Vec<(&'static str, Bytes)> {
 }
 
 #[test]
-fn introductions_that_cannot_be_are_refused_with_one_reason_each_and_cost_the_others_nothing() {
+fn invalid_handshakes_are_rejected_with_one_reason_and_no_side_effects() {
     let more = format!("jute.maxbuffer={REQUEST_BYTES_MAX}\njute.maxbuffer.extrasize={EXTRA_BYTES}");
     let mut pair = Pair::start("refused", 2000, 10, 5, &more);
     let client = pair.trio.client(pair.follower);
@@ -244,7 +244,7 @@ fn introductions_that_cannot_be_are_refused_with_one_reason_each_and_cost_the_ot
 }
 
 #[test]
-fn a_learner_that_is_in_no_list_is_given_everything_and_counts_for_nothing() {
+fn a_non_member_is_synchronised_but_does_not_count() {
     let mut pair = Pair::start("stranger", 2000, 10, 5, "");
     let client = pair.trio.client(pair.leader);
     let before = epoch(&client);
@@ -262,7 +262,7 @@ fn a_learner_that_is_in_no_list_is_given_everything_and_counts_for_nothing() {
 }
 
 #[test]
-fn a_member_that_has_promised_a_later_epoch_is_led_in_one_that_is_later_still() {
+fn a_member_with_a_later_accepted_epoch_forces_a_higher_one() {
     let mut pair = Pair::start("later-epoch", 2000, 10, 5, "");
     let before = epoch(&pair.trio.client(pair.follower));
     let promised = Epoch(before.0 + 5);
@@ -286,7 +286,7 @@ fn a_member_that_has_promised_a_later_epoch_is_led_in_one_that_is_later_still() 
 }
 
 #[test]
-fn a_member_whose_election_port_takes_no_connection_keeps_nobody_and_is_given_up_after_cnx_timeout() {
+fn a_hanging_election_port_delays_no_peer_and_times_out() {
     let trio = Trio::new("hanging-election", |_, text, _| text + "cnxTimeout=500\n");
     let full = FullPort::on(trio.peer_port(SCRIPTED, true));
     let mut pair = Pair { trio, leader: 0, follower: 0 };
@@ -343,7 +343,7 @@ fn counters(epoch: Epoch, counters: std::ops::RangeInclusive<u32>) -> Vec<Zxid> 
 }
 
 #[test]
-fn learners_get_what_they_lack_from_memory_and_a_snapshot_where_the_log_is_longer_than_that_is_worth() {
+fn learners_get_a_diff_from_memory_or_a_snapshot_if_the_log_is_long() {
     let mut pair = Pair::start("plans", 2000, 10, 5, "commitLogCount=6");
     let (first, last) = two_epochs(&mut pair);
     assert_eq!((first.counter(), last.counter()), (22, 4), "20 and 2 nodes, and a session each that comes and goes");
@@ -365,7 +365,7 @@ fn learners_get_what_they_lack_from_memory_and_a_snapshot_where_the_log_is_longe
 }
 
 #[test]
-fn learners_get_what_they_lack_from_the_log_on_disk_where_that_is_short_enough_and_has_it_all() {
+fn learners_get_a_diff_from_disk_if_the_log_is_short_and_complete() {
     let mut pair = Pair::start("log-plans", 2000, 10, 5, "commitLogCount=6\nsnapshotSizeFactor=0");
     let (first, last) = two_epochs(&mut pair);
     let all = [counters(first.epoch(), 6..=22), counters(last.epoch(), 1..=4)].concat();
@@ -376,7 +376,7 @@ fn learners_get_what_they_lack_from_the_log_on_disk_where_that_is_short_enough_a
 }
 
 #[test]
-fn with_force_snapshot_sync_everybody_gets_a_snapshot() {
+fn with_force_snapshot_sync_every_learner_gets_a_snapshot() {
     let mut pair = Pair::start("force-snapshot", 2000, 10, 5, "forceSnapshotSync=true");
     let (first, last) = two_epochs(&mut pair);
     for lacking in [last, Zxid::new(last.epoch(), 2), first] {

@@ -250,7 +250,7 @@ async fn a_dropped_watch_is_removed_from_the_server() {
 }
 
 #[tokio::test]
-async fn a_server_that_cannot_take_watches_back_is_asked_once() {
+async fn remove_watches_is_tried_once_on_a_server_without_it() {
     let (_scratch, server) = single("trap-old-watches", "");
     let gate = Gate::to_oldest(server.port);
     let client = connect(&gate.address()).await;

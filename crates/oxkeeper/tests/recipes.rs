@@ -84,7 +84,7 @@ async fn a_lock_has_one_owner_at_a_time_and_fences_that_grow() {
 
 /// As with Curator, the data tells an operator which host waits. It is empty if the host has only a loopback address.
 #[tokio::test]
-async fn a_node_says_which_machine_has_made_it_unless_it_is_told_what_to_say() {
+async fn a_lock_node_holds_the_hosts_address_by_default() {
     let (_scratch, server) = single("recipes-data", "");
     let client = connect(&format!("127.0.0.1:{}", server.port)).await;
     let silent = Lock::new(&client, "/silent").acquire().await.unwrap();
@@ -96,7 +96,7 @@ async fn a_node_says_which_machine_has_made_it_unless_it_is_told_what_to_say() {
 }
 
 #[tokio::test]
-async fn semaphores_and_read_write_locks_let_in_whom_they_say() {
+async fn semaphores_and_read_write_locks_respect_their_limits() {
     let (_scratch, server) = single("recipes-many", "");
     let all = clients(&server, TASKS).await;
     contend(all.clone(), 3, |client| async move { Semaphore::new(&client, "/semaphore", 3).acquire().await }).await;
@@ -128,7 +128,7 @@ async fn semaphores_and_read_write_locks_let_in_whom_they_say() {
 }
 
 #[tokio::test]
-async fn who_gives_up_waiting_leaves_the_line() {
+async fn a_cancelled_waiter_leaves_the_queue() {
     let (_scratch, server) = single("recipes-patience", "");
     let clients = clients(&server, 2).await;
     let guard = Lock::new(&clients[0], "/lock").acquire().await.unwrap();
@@ -151,7 +151,7 @@ async fn who_gives_up_waiting_leaves_the_line() {
 }
 
 #[tokio::test]
-async fn an_owner_that_is_cut_off_knows_before_another_owns() {
+async fn a_disconnected_holder_is_notified_before_the_lock_passes() {
     let (_scratch, server) = single("recipes-lost", "tickTime=200");
     let gate = Gate::to(server.port);
     let builder = Client::builder().session_timeout(Duration::from_secs(1)).request_timeout(PATIENCE);
@@ -179,7 +179,7 @@ async fn an_owner_that_is_cut_off_knows_before_another_owns() {
 }
 
 #[tokio::test]
-async fn an_owner_whose_node_is_taken_away_is_told() {
+async fn a_holder_is_notified_when_its_node_is_deleted() {
     let (_scratch, server) = single("recipes-taken", "");
     let clients = clients(&server, 2).await;
     let guard = Lock::new(&clients[0], "/lock").acquire().await.unwrap();
@@ -213,7 +213,7 @@ async fn a_short_outage_leaves_a_lock_with_its_owner_and_no_second_node() {
 }
 
 #[tokio::test]
-async fn one_leads_and_the_next_follows_when_it_resigns_or_ends() {
+async fn leadership_passes_on_resignation_or_session_end() {
     let (_scratch, server) = single("recipes-leader", "");
     let clients = clients(&server, 3).await;
     let election = |n: usize| LeaderElection::latch(&clients[n], "/leader", &format!("host-{n}"));
@@ -244,7 +244,7 @@ async fn election_len(client: &Client) -> usize {
 }
 
 #[tokio::test]
-async fn values_take_every_change_once() {
+async fn shared_values_apply_every_change_once() {
     let (_scratch, server) = single("recipes-values", "");
     let clients = clients(&server, TASKS).await;
     let mut tasks = JoinSet::new();

@@ -48,7 +48,7 @@ fn history(trio: &Trio, wanted: impl Fn(&str) -> bool) -> Zxid {
 }
 
 #[test]
-fn a_history_that_does_not_lead_to_where_the_leader_says_is_kept_and_a_snapshot_asked_for() {
+fn a_failed_truncation_keeps_the_history_and_requests_a_snapshot() {
     let mut trio = follower("cannot-cut", FOR_EVER, FOR_EVER, "");
     // The history begins with a snapshot, as after a purge.
     let last = history(&trio, |name| name.starts_with("snapshot.") && name != "snapshot.0");
@@ -72,7 +72,7 @@ fn a_history_that_does_not_lead_to_where_the_leader_says_is_kept_and_a_snapshot_
 }
 
 #[test]
-fn a_log_that_cannot_be_read_when_it_is_to_be_cut_is_kept_and_a_snapshot_asked_for() {
+fn a_corrupt_log_is_not_truncated_and_a_snapshot_is_requested() {
     let mut trio = follower("cannot-read", FOR_EVER, FOR_EVER, "");
     history(&trio, |name| name == "snapshot.0" || name.starts_with("log."));
     let leader = Candidate::of(&trio);
@@ -100,7 +100,7 @@ fn a_log_that_cannot_be_read_when_it_is_to_be_cut_is_kept_and_a_snapshot_asked_f
 }
 
 #[test]
-fn a_leader_that_falls_silent_is_given_up_after_sync_limit_and_followed_when_it_is_back() {
+fn a_silent_leader_times_out_after_sync_limit_and_is_followed_again() {
     let mut trio = follower("silent-leader", FOR_EVER, 20, "");
     let leader = Candidate::of(&trio);
     trio.start_again(1);
@@ -125,7 +125,7 @@ fn a_leader_that_falls_silent_is_given_up_after_sync_limit_and_followed_when_it_
 }
 
 #[test]
-fn a_leader_that_falls_silent_before_it_is_one_is_given_up_after_init_limit() {
+fn a_leader_that_stalls_before_newleader_times_out_after_init_limit() {
     let mut trio = follower("silent-handshake", 20, FOR_EVER, "");
     let leader = Candidate::of(&trio);
     trio.start_again(1);
@@ -154,7 +154,7 @@ fn a_leader_that_falls_silent_before_it_is_one_is_given_up_after_init_limit() {
 }
 
 #[test]
-fn a_leader_that_falls_silent_in_the_middle_of_its_snapshot_is_given_up_after_init_limit() {
+fn a_leader_that_stalls_in_a_snapshot_times_out_after_init_limit() {
     let mut trio = follower("silent-snapshot", 20, FOR_EVER, "");
     let leader = Candidate::of(&trio);
     trio.start_again(1);
@@ -171,7 +171,7 @@ fn a_leader_that_falls_silent_in_the_middle_of_its_snapshot_is_given_up_after_in
 }
 
 #[test]
-fn a_dial_that_hangs_ends_with_its_own_limit_and_without_one_with_init_limit() {
+fn a_hanging_connect_ends_at_its_own_limit_or_init_limit() {
     for (name, init_limit, more) in
         [("dial-limit", FOR_EVER, "connectToLearnerMasterLimit=20"), ("dial-init-limit", 20, "")]
     {
@@ -201,7 +201,7 @@ fn a_dial_that_hangs_ends_with_its_own_limit_and_without_one_with_init_limit() {
 }
 
 #[test]
-fn a_dial_that_is_refused_is_tried_five_times() {
+fn a_refused_connect_is_tried_five_times() {
     let mut trio = follower("dial-tries", FOR_EVER, FOR_EVER, "leaderConnectDelayDuringRetryMs=200");
     let elsewhere = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let leader = Candidate::with(elsewhere, trio.peer_port(1, true));
@@ -277,7 +277,7 @@ fn a_read_sees_what_had_arrived_before_it() {
 }
 
 #[test]
-fn a_tree_that_differs_from_the_leader_s_is_told_of_and_served_on() {
+fn a_digest_mismatch_is_reported_and_the_follower_keeps_serving() {
     let mut trio = follower("digests", FOR_EVER, FOR_EVER, "maxSessionTimeout=600000");
     let leader = Candidate::of(&trio);
     trio.start_again(1);

@@ -79,7 +79,7 @@ fn read(path: &Path) -> String {
 }
 
 #[test]
-fn a_server_is_started_asked_restarted_and_stopped() {
+fn start_status_restart_and_stop() {
     let home = Home::new("script-life");
     let found = format!("Client port found: {}. Client address: 127.0.0.1. Client SSL: false.\n", home.port);
     let (code, out, err) = home.server(&["status"]);
@@ -116,7 +116,7 @@ fn a_server_is_started_asked_restarted_and_stopped() {
 }
 
 #[test]
-fn words_that_need_no_server_are_answered() {
+fn commands_that_need_no_server_work() {
     let home = Home::new("script-words");
     let version = format!("Apache ZooKeeper, version 3.9.5 by oxkeeper {}\n", env!("CARGO_PKG_VERSION"));
     assert_eq!(home.server(&["version"]), home.said(&version));
@@ -141,7 +141,7 @@ fn words_that_need_no_server_are_answered() {
 }
 
 #[test]
-fn what_is_wrong_gets_a_line_with_the_way_out_and_exit_code_1() {
+fn errors_name_the_fix_and_exit_with_status_1() {
     let home = Home::new("script-wrong");
     let refused = |done: Done, out: &str, expected: &str| {
         assert_eq!((done.0, done.1.as_str()), (1, out), "{done:?}");
@@ -178,7 +178,7 @@ fn what_is_wrong_gets_a_line_with_the_way_out_and_exit_code_1() {
 }
 
 #[test]
-fn a_process_number_that_is_another_programs_now_is_left_alone() {
+fn a_reused_pid_is_not_signalled() {
     let home = Home::new("script-stale");
     std::fs::create_dir(home.path("data")).unwrap();
     let mut other = Command::new("sleep").arg("600").spawn().unwrap();
@@ -199,7 +199,7 @@ fn a_process_number_that_is_another_programs_now_is_left_alone() {
 }
 
 #[test]
-fn files_of_the_environment_are_read_by_a_shell() {
+fn environment_files_are_sourced_by_a_shell() {
     let home = Home::new("script-environment");
     // The variable is not exported, as is common, and the script sees the call's arguments.
     let script = "echo reading $1\nZOO_LOG_DIR=own-logs\nif [ \"$1\" = start ]; then ZOOPIDFILE=own/pid; fi\n";
@@ -251,7 +251,7 @@ fn in_the_foreground_the_server_takes_the_place_of_the_script() {
 }
 
 #[test]
-fn status_of_members_is_found_by_their_own_line_too() {
+fn status_finds_the_client_port_in_the_server_line() {
     let mut trio = Trio::new("script-members", |id, text, trio| {
         let lines = text.lines().filter(|line| !line.starts_with("clientPort")).map(|line| match id {
             1 => format!(
@@ -275,7 +275,7 @@ fn status_of_members_is_found_by_their_own_line_too() {
 }
 
 #[test]
-fn directories_of_a_new_server_are_made_and_those_of_a_running_one_left_alone() {
+fn initialize_creates_directories_and_spares_a_running_server() {
     let home = Home::new("script-initialize");
     let log_dir = home.path("txn");
     home.configure(&format!("dataLogDir={}", log_dir.display()));
@@ -321,7 +321,7 @@ fn directories_of_a_new_server_are_made_and_those_of_a_running_one_left_alone() 
 }
 
 #[test]
-fn a_full_log_file_is_put_aside_and_so_many_are_kept() {
+fn log_files_rotate_and_keep_the_configured_number() {
     let home = Home::new("script-rotation");
     let config = home.path("conf/zoo.cfg");
     let log = |name: &str| home.path("own").join(name);
@@ -357,7 +357,7 @@ fn a_log_file_that_cannot_be_written_does_not_stop_the_server() {
 }
 
 #[test]
-fn the_variable_sets_the_level_of_parts() {
+fn the_variable_sets_log_levels_per_module() {
     let home = Home::new("script-levels");
     let said = |filter: &str| {
         let mut command = server(&[home.path("conf/zoo.cfg").to_str().unwrap()]);
@@ -371,7 +371,7 @@ fn the_variable_sets_the_level_of_parts() {
 }
 
 #[test]
-fn links_are_made_beside_the_program_or_to_it_and_files_stay() {
+fn links_are_created_without_replacing_files() {
     let scratch = Scratch::new("script-links");
     let install = |words: &[&str]| run(Command::new(env!("CARGO_BIN_EXE_oxkeeper")).arg("install-links").args(words));
     let dir = scratch.0.to_str().unwrap();
@@ -396,7 +396,7 @@ fn links_are_made_beside_the_program_or_to_it_and_files_stay() {
 }
 
 #[test]
-fn a_word_is_asked_from_the_command_line() {
+fn four_letter_words_work_from_the_command_line() {
     let home = Home::new("script-word");
     let server = Single::start(&home.path("conf/zoo.cfg"));
     let word = |port: u16| {

@@ -17,7 +17,7 @@ fn end(mut command: Command) -> (ExitStatus, String) {
 }
 
 #[test]
-fn a_bad_configuration_leaves_with_2_and_says_where() {
+fn a_bad_configuration_exits_with_2_and_names_the_line() {
     let scratch = Scratch::new("bad-config");
     let config = scratch.config("tickTime=soon");
     let (status, said) = end(server(&[config.to_str().unwrap()]));
@@ -26,7 +26,7 @@ fn a_bad_configuration_leaves_with_2_and_says_where() {
 }
 
 #[test]
-fn a_supervisor_hears_when_it_is_ready_and_when_it_stops() {
+fn systemd_is_notified_of_readiness_and_shutdown() {
     let scratch = Scratch::new("notify");
     let path = scratch.0.join("notify");
     let supervisor = UnixDatagram::bind(&path).unwrap();
@@ -46,14 +46,14 @@ fn a_supervisor_hears_when_it_is_ready_and_when_it_stops() {
 }
 
 #[test]
-fn a_missing_configuration_leaves_with_2() {
+fn a_missing_configuration_exits_with_2() {
     let (status, said) = end(server(&["/does/not/exist/zoo.cfg"]));
     assert_eq!(status.code(), Some(2), "{said}");
     assert!(said.contains("/does/not/exist/zoo.cfg"), "{said}");
 }
 
 #[test]
-fn a_data_directory_that_may_not_be_made_leaves_with_3() {
+fn a_data_directory_that_may_not_be_created_exits_with_3() {
     let scratch = Scratch::new("bad-dir");
     let dir = scratch.0.join("missing");
     let (status, said) = end(server(&["-Dzookeeper.datadir.autocreate=false", "0", dir.to_str().unwrap()]));
@@ -62,7 +62,7 @@ fn a_data_directory_that_may_not_be_made_leaves_with_3() {
 }
 
 #[test]
-fn a_file_in_the_place_of_the_data_directory_leaves_with_3() {
+fn a_file_instead_of_the_data_directory_exits_with_3() {
     let scratch = Scratch::new("file-as-dir");
     let file = scratch.0.join("data");
     std::fs::write(&file, "no directory").unwrap();
@@ -82,7 +82,7 @@ fn with_read_only(dir: &Path, config: &Path) -> Command {
 }
 
 #[test]
-fn a_data_directory_that_is_read_only_leaves_with_3() {
+fn a_read_only_data_directory_exits_with_3() {
     let scratch = Scratch::new("read-only-dir");
     let config = scratch.config("");
     let data = scratch.0.join("data");
@@ -123,7 +123,7 @@ fn a_node_longer_than_the_limit_in_a_snapshot_is_served_and_warned_of() {
 }
 
 #[test]
-fn a_port_that_is_taken_leaves_with_1() {
+fn an_occupied_port_exits_with_1() {
     let scratch = Scratch::new("bad-port");
     let taken = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let port = taken.local_addr().unwrap().port();
@@ -134,7 +134,7 @@ fn a_port_that_is_taken_leaves_with_1() {
 }
 
 #[test]
-fn it_serves_and_ends_in_order_on_a_signal() {
+fn serves_and_shuts_down_cleanly_on_a_signal() {
     for number in [15, 2] {
         let scratch = Scratch::new(&format!("signal-{number}"));
         let server = Single::start(&scratch.config(""));

@@ -75,7 +75,7 @@ async fn a_service_is_found_and_followed_to_where_it_moves() {
 }
 
 #[tokio::test]
-async fn a_service_that_is_not_found_is_an_error_that_says_so() {
+async fn an_unknown_service_is_a_clear_error() {
     let registry = Registry::default();
     let connect = async |name: &str| {
         let builder = Client::builder().connect_timeout(Duration::from_millis(300)).srv_lookup(registry.clone());
@@ -118,7 +118,7 @@ fn name_server(service: &'static str, port: u16) -> SocketAddr {
 }
 
 #[tokio::test]
-async fn dns_says_where_a_service_is() {
+async fn srv_records_locate_a_service() {
     let (_scratch, server) = single("services-dns", "");
     let dns = Dns::at(name_server("_zk._tcp.example.org", server.port));
     let builder = Client::builder().connect_timeout(PATIENCE).srv_lookup(dns);

@@ -26,7 +26,7 @@ fn run(words: &[&str]) -> (String, String, Option<i32>) {
 }
 
 #[test]
-fn it_answers_to_both_names_and_tells_of_its_connection_before_the_answer() {
+fn runs_under_both_names_and_reports_its_connection_first() {
     let (scratch, server) = single("shell-names", "");
     let host = format!("127.0.0.1:{}", server.port);
     let expected = format!(
@@ -40,7 +40,7 @@ fn it_answers_to_both_names_and_tells_of_its_connection_before_the_answer() {
 }
 
 #[test]
-fn without_a_server_it_fails_at_once_and_says_why() {
+fn fails_at_once_with_the_cause_without_a_server() {
     let (_scratch, server) = single("shell-no-server", "");
     let dead = format!("127.0.0.1:{}", free_ports(1)[0]);
     let (_, said, code) = run(&["-server", &dead, "create", "/a"]);
@@ -60,7 +60,7 @@ fn without_a_server_it_fails_at_once_and_says_why() {
 }
 
 #[test]
-fn what_is_wrong_at_the_start_is_said_in_one_line_with_an_exit_code() {
+fn start_up_errors_print_one_line_and_set_the_exit_code() {
     let (scratch, server) = single("shell-start", "");
     let host = format!("127.0.0.1:{}", server.port);
     let file = scratch.0.join("client.cfg");
@@ -88,7 +88,7 @@ fn what_is_wrong_at_the_start_is_said_in_one_line_with_an_exit_code() {
 }
 
 #[test]
-fn properties_of_the_java_machine_are_obeyed_and_the_file_comes_last() {
+fn jvm_properties_apply_and_the_file_overrides_them() {
     let (scratch, server) = single("shell-properties", "");
     let host = format!("127.0.0.1:{}", server.port);
     let data = "x".repeat(500);
@@ -135,7 +135,7 @@ impl Open {
 }
 
 #[test]
-fn while_the_prompt_waits_it_tells_of_changes_and_of_servers_that_come_and_go() {
+fn an_idle_prompt_prints_watch_and_connection_events() {
     let (_scratch, server) = single("shell-events", "");
     let gate = Gate::to(server.port);
     let mut shell = Open::new(&format!("127.0.0.1:{}", gate.port()));

@@ -153,7 +153,7 @@ fn an_export_is_imported_with_its_acls_and_every_byte() {
 }
 
 #[test]
-fn every_answer_has_a_form_for_programs() {
+fn every_command_has_json_output() {
     let stage = Stage::new("shell-json");
     let one = |words: &[&str]| {
         let mut answers = stage.json(words);
@@ -196,7 +196,7 @@ fn every_answer_has_a_form_for_programs() {
 }
 
 #[test]
-fn an_editor_changes_a_node_unless_somebody_was_faster() {
+fn edit_saves_unless_the_node_has_changed() {
     let stage = Stage::new("shell-edit");
     let edit = |editor: &str| {
         let mut command = shell(stage.server.port, &stage.scratch.0);
@@ -243,7 +243,7 @@ fn a_program_runs_while_the_lock_is_held_and_ends_with_it() {
 }
 
 #[test]
-fn what_is_wrong_is_said_in_one_line() {
+fn errors_print_one_line() {
     let stage = Stage::new("shell-wrong");
     for (words, due) in [
         (&["--output", "xml", "ls", "/"][..], "output 'xml' is unknown; expected simple, json or table"),

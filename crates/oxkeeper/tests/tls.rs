@@ -61,7 +61,7 @@ fn run(words: &[&str], flags: &str) -> (i32, String, String) {
 }
 
 #[tokio::test]
-async fn the_client_on_tokio_is_who_its_certificate_says_and_moves_much_both_ways() {
+async fn the_async_client_gets_its_certificates_identity_and_transfers_large_data() {
     let secured = Secured::start("tls-client", "");
     let tls = Tls::new(trusted(), own()).unwrap();
     let client = Client::builder().connect_timeout(PATIENCE).transport(tls).connect(&secured.host()).await.unwrap();
@@ -81,7 +81,7 @@ async fn the_client_on_tokio_is_who_its_certificate_says_and_moves_much_both_way
 }
 
 #[tokio::test]
-async fn a_server_that_is_not_believed_or_not_meant_is_refused() {
+async fn an_untrusted_or_misnamed_server_is_refused() {
     let secured = Secured::start("tls-refused", "");
     let port = secured.server.port;
     let refusal = async |tls: Result<Tls, TlsError>, host: String| {
@@ -101,7 +101,7 @@ async fn a_server_that_is_not_believed_or_not_meant_is_refused() {
 }
 
 #[test]
-fn the_blocking_client_has_the_same_and_takes_settings_that_are_ready() {
+fn the_blocking_client_supports_tls_and_prepared_settings() {
     let secured = Secured::start("tls-blocking", "ssl.clientAuth=want");
     let connect = |tls: Tls| {
         let options = blocking::Options { connector: Arc::new(tls), connect_timeout: PATIENCE, ..Default::default() };
@@ -122,7 +122,7 @@ fn the_blocking_client_has_the_same_and_takes_settings_that_are_ready() {
 }
 
 #[test]
-fn the_shell_obeys_the_properties_of_zookeepers_and_has_a_short_way() {
+fn the_shell_accepts_zookeepers_tls_properties_and_short_options() {
     let secured = Secured::start("tls-shell", "4lw.commands.whitelist=srvr");
     let host = secured.host();
     let (ca, member) = (store("ca.pem").display().to_string(), store("member.pem").display().to_string());
@@ -156,7 +156,7 @@ fn the_shell_obeys_the_properties_of_zookeepers_and_has_a_short_way() {
 }
 
 #[test]
-fn scripts_and_probes_ask_a_server_that_has_no_other_port() {
+fn scripts_and_probes_query_a_tls_only_server() {
     let secured = Secured::start("tls-scripts", "");
     let (port, config) = (secured.server.port.to_string(), secured.config());
     let link = secured.scratch.0.join("zkServer.sh");
@@ -229,7 +229,7 @@ fn a_server_that_refuses_the_probes_certificate_is_alive() {
 
 /// Uses the lines that the Helm chart writes for a secret mounted as a directory.
 #[tokio::test]
-async fn an_ensemble_has_enough_in_a_secret_of_kubernetes() {
+async fn an_ensemble_runs_from_a_kubernetes_secret() {
     let secret = Scratch::new("tls-secret");
     let member = std::fs::read_to_string(store("member.pem")).unwrap();
     let (key, certificates) = member.split_at(member.find("-----BEGIN CERTIFICATE").unwrap());
