@@ -1,6 +1,6 @@
 //! A raw framed connection. Unlike the client library, it can send invalid requests.
 
-use oxkeeper_proto::client::{ConnectRequest, ConnectResponse, PASSWORD_BYTES, RequestHeader, XID_EVENT};
+use oxkeeper_proto::client::{ConnectRequest, ConnectResponse, RequestHeader, XID_EVENT};
 use oxkeeper_proto::frame::{self, Frame};
 use oxkeeper_proto::jute::{Reader, Writer};
 use oxkeeper_types::{SessionId, Xid, Zxid};
@@ -43,19 +43,6 @@ impl Connection {
         stream.set_nodelay(true)?;
         stream.set_write_timeout(Some(patience))?;
         Ok(Connection { stream, input: Vec::new(), patience })
-    }
-
-    /// Connects and opens a new session. `None` if either fails.
-    pub fn with_session(address: SocketAddr, patience: Duration, timeout_ms: i32) -> Option<Connection> {
-        let mut connection = Connection::open(address, patience).ok()?;
-        let hello = Hello {
-            session: SessionId::NONE,
-            password: vec![0; PASSWORD_BYTES],
-            timeout_ms,
-            last_zxid: Zxid::ZERO,
-            read_only: Some(false),
-        };
-        connection.handshake(&hello).filter(|response| response.timeout_ms > 0).map(|_| connection)
     }
 
     /// Sends bytes as they are. A failure shows at the next read: the server has closed.

@@ -7,8 +7,7 @@ use oxkeeper_compat::ensemble::mixed::Mix;
 use oxkeeper_compat::ensemble::network::Network;
 use oxkeeper_compat::ensemble::pipelined::Pipelined;
 use oxkeeper_compat::ensemble::{
-    Ensemble, Layout, busy, client_suite, elsewhere, failover, followers, members, reconfigure, rolling, rollover, rot,
-    secured, unreadable,
+    Ensemble, Layout, client_suite, members, reconfigure, rolling, rollover, rot, secured, unreadable,
 };
 use oxkeeper_compat::servers::{SUPER, ServerKind, workspace_root};
 use std::process::{Command, ExitCode};
@@ -51,23 +50,6 @@ oxkeeper-ensembles COMMAND [--option VALUE ...]: ensembles of real servers, of o
   rot        three servers under clients; each file of a data directory is removed or has bits turned, on one server after the other
                --seconds N       (60)
                --third K         the kind of the third server, which loses nothing if it is not ours (ours)
-  failover   milliseconds from the kill of a leader to the first write that a survivor acknowledges
-               --nodes N         in the tree (1000)
-               --kills N         (10)
-               --stop yes        the leader is stopped instead (SIGSTOP): its connections stay open
-               --kinds K,..      one after the other (ours,java:3.9.5)
-  followers  times of writes at a leader: undisturbed, while a follower is down, comes back empty, and stands still
-               --nodes N         in the tree (300000)
-               --seconds N       of each, but for the coming back (5)
-               --kinds K,..      one after the other (ours,java:3.9.5)
-  busy       how soon a leader of three answers while 800 writes are under way: a session's ping, ruok, mntr, and who looks for a leader
-               --seconds N       of each question (5)
-               --kinds K,..      one after the other (ours,java:3.9.5)
-  elsewhere  reads on one server, each right behind a write on another: how many miss it. Fails where the first kind misses more
-             than one behind it in the same run
-               --tries N         from each server to each other (300)
-               --busy N,..       threads beside it that use the processors, one run each (0,2)
-               --kinds K,..      (ours,java:3.9.5)
   with       starts an ensemble, runs the command behind --, and ends the ensemble; the command's exit code
                --members K,..    (ours,ours,ours) with K: ours, java:VERSION, or either followed by /observer
                --ports P,..      client ports; free ones without it
@@ -334,56 +316,6 @@ fn run_faults(args: &Args) -> Result<ExitCode, String> {
     Ok(report.code())
 }
 
-fn run_failover(args: &Args) -> Result<ExitCode, String> {
-    let mut report = Report { failed: 0 };
-    let nodes = args.number("nodes", 1000)? as usize;
-    let kills = args.number("kills", 10)? as usize;
-    let loss = if args.get("stop", "no") == "yes" { failover::Loss::Stopped } else { failover::Loss::Killed };
-    for text in args.list("kinds", "ours,java:3.9.5") {
-        let kind = kind(args, &text);
-        let started = Instant::now();
-        let result = failover::measure(&kind, nodes, kills, loss).map(|mut times| {
-            times.sort_by(f64::total_cmp);
-            let all: Vec<String> = times.iter().map(|ms| format!("{ms:.0}")).collect();
-            let median = times.get(times.len() / 2).copied().unwrap_or_default();
-            format!("{nodes} nodes, {kills} leaders {loss:?}, median {median:.0} ms, all: {} ms", all.join(" "))
-        });
-        report.line(&format!("failover of {}", kind.short()), started, result);
-    }
-    Ok(report.code())
-}
-
-fn run_followers(args: &Args) -> Result<ExitCode, String> {
-    let mut report = Report { failed: 0 };
-    let nodes = args.number("nodes", 300_000)? as usize;
-    let time = Duration::from_secs(args.number("seconds", 5)?);
-    for text in args.list("kinds", "ours,java:3.9.5") {
-        let kind = kind(args, &text);
-        let started = Instant::now();
-        let result = followers::measure(&kind, nodes, time).map(|figures| {
-            let lines: Vec<String> = figures.iter().map(|figures| format!("\n   {figures}")).collect();
-            format!("{nodes} nodes{}\n  ", lines.concat())
-        });
-        report.line(&format!("followers of {}", kind.short()), started, result);
-    }
-    Ok(report.code())
-}
-
-fn run_busy(args: &Args) -> Result<ExitCode, String> {
-    let mut report = Report { failed: 0 };
-    let time = Duration::from_secs(args.number("seconds", 5)?);
-    for text in args.list("kinds", "ours,java:3.9.5") {
-        let kind = kind(args, &text);
-        let started = Instant::now();
-        let result = busy::measure(&kind, time).map(|(answers, rate)| {
-            let lines: Vec<String> = answers.iter().map(|answers| format!("\n   {answers}")).collect();
-            format!("{rate:.0} writes/s{}\n  ", lines.concat())
-        });
-        report.line(&format!("busy leader of {}", kind.short()), started, result);
-    }
-    Ok(report.code())
-}
-
 fn run_rot(args: &Args) -> Result<ExitCode, String> {
     let mut report = Report { failed: 0 };
     let third = args.get("third", "ours");
@@ -391,28 +323,6 @@ fn run_rot(args: &Args) -> Result<ExitCode, String> {
     let started = Instant::now();
     let result = rot::run(&args.ours(), other.as_ref(), Duration::from_secs(args.number("seconds", 60)?), args.seed()?);
     report.line(&format!("rot beside {third}"), started, result);
-    Ok(report.code())
-}
-
-fn run_elsewhere(args: &Args) -> Result<ExitCode, String> {
-    let mut report = Report { failed: 0 };
-    let tries = args.number("tries", 300)? as usize;
-    for text in args.list("busy", "0,2") {
-        let busy: usize = text.parse().map_err(|_| format!("--busy {text}: expected a number"))?;
-        let mut first = None;
-        for text in args.list("kinds", "ours,java:3.9.5") {
-            let (kind, started) = (kind(args, &text), Instant::now());
-            let result = elsewhere::measure(&kind, tries, busy).map_err(|e| e.to_string()).and_then(|misses| {
-                let first = first.get_or_insert_with(|| misses.clone());
-                if first.is_more_than(&misses) {
-                    Err(format!("{misses}; the first kind: {first}"))
-                } else {
-                    Ok(misses.to_string())
-                }
-            });
-            report.line(&format!("elsewhere of {}, {busy} busy threads", kind.short()), started, result);
-        }
-    }
     Ok(report.code())
 }
 
@@ -475,10 +385,6 @@ fn main() -> ExitCode {
         }
         "faults" => Args::parse(words, &["seconds", "network", "kind"]).and_then(|args| run_faults(&args)),
         "rot" => Args::parse(words, &["seconds", "third"]).and_then(|args| run_rot(&args)),
-        "failover" => Args::parse(words, &["nodes", "kills", "kinds", "stop"]).and_then(|args| run_failover(&args)),
-        "followers" => Args::parse(words, &["nodes", "seconds", "kinds"]).and_then(|args| run_followers(&args)),
-        "busy" => Args::parse(words, &["seconds", "kinds"]).and_then(|args| run_busy(&args)),
-        "elsewhere" => Args::parse(words, &["tries", "busy", "kinds"]).and_then(|args| run_elsewhere(&args)),
         "with" => Args::parse(words, &["members", "ports", "reaper"]).and_then(|args| run_with(&args)),
         "--help" | "-h" => {
             println!("{USAGE}");

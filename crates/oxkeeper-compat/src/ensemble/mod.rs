@@ -1,17 +1,11 @@
-//! Ensembles of real processes, of one kind of server or mixed: [`Ensemble`] writes their configurations, starts and ends
-//! them and tells who leads. [`mixed`], [`pipelined`], [`unreadable`], [`rollover`], [`rolling`], [`secured`], [`members`],
-//! [`reconfigure`], [`faults`], [`rot`], [`failover`], [`followers`], [`busy`], [`elsewhere`], [`client_suite`] and [`beside`] are what is tried on them.
-//! Must not know how the servers work inside.
+//! Ensembles of real processes, of one implementation or mixed. [`Ensemble`] configures, starts and stops them, and finds the
+//! leader. The other modules are scenarios and their tools, which treat the servers as black boxes.
 
 pub mod beside;
-pub mod busy;
 pub mod cleanup;
 pub mod client_suite;
 pub mod clients;
-pub mod elsewhere;
-pub mod failover;
 pub mod faults;
-pub mod followers;
 pub mod load;
 pub mod member;
 pub mod members;
@@ -23,7 +17,6 @@ pub mod rolling;
 pub mod rollover;
 pub mod rot;
 pub mod secured;
-pub mod times;
 pub mod tour;
 pub mod unreadable;
 
