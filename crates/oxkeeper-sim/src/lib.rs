@@ -14,7 +14,6 @@ pub mod foreign;
 pub mod host;
 mod keeper;
 pub mod knobs;
-mod legacy;
 pub mod machine;
 pub mod members;
 pub mod model;
@@ -36,7 +35,5 @@ mod wires;
 pub mod workload;
 pub mod world;
 
-#[doc(hidden)]
-pub use legacy::*;
 pub use run::{Outcome, run};
 pub use swarm::RunOptions;

@@ -37,9 +37,6 @@ use oxkeeper_zab::LinkId;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt;
 
-#[doc(hidden)]
-pub use crate::legacy::check::*;
-
 /// A violated rule.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Violation {

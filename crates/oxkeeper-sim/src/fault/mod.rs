@@ -39,9 +39,6 @@ use oxkeeper_storage::fault_disk::{Fault as DiskFault, FaultDisk, Loss};
 use std::io::ErrorKind;
 use std::sync::atomic::Ordering::Relaxed;
 
-#[doc(hidden)]
-pub use crate::legacy::fault::*;
-
 /// A fixed server, or the leader at the time of the fault.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Target {

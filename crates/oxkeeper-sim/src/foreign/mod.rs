@@ -37,9 +37,6 @@ use oxkeeper_zab::LinkId;
 use std::collections::{BTreeSet, VecDeque};
 use votes::{Sent, Votes};
 
-#[doc(hidden)]
-pub use crate::legacy::foreign::*;
-
 /// Releases that differ in what they acknowledge when, and in what they send.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Release {

@@ -24,9 +24,6 @@ use oxkeeper_zab::LinkId;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::io::ErrorKind;
 
-#[doc(hidden)]
-pub use crate::legacy::port::*;
-
 /// A learner's attempts to connect to its leader, and the pause between them.
 const DIALS_MAX: u32 = 5;
 const DIAL_PAUSE_US: u64 = 100_000;

@@ -8,9 +8,6 @@ use oxkeeper_proto::jute::Writer;
 use oxkeeper_proto::quorum::{Packet, PacketRead, SNAP_SIGNATURE, read};
 use oxkeeper_types::ServerId;
 
-#[doc(hidden)]
-pub use crate::legacy::wire::*;
-
 const PACKET_BYTES_MAX: usize = 16 << 20;
 /// Notifications of 3.4 end after the version.
 const OLD_NOTIFICATION_BYTES: usize = 40;

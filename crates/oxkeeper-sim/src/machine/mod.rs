@@ -21,6 +21,3 @@ pub use kernel::{Kernel, Order, boot, kill, reset, resume, spawn, widen_windows,
 pub use simulation::install;
 pub use sockets::SERVER_PORTS;
 pub use watched::{Observation, Watched};
-
-#[doc(hidden)]
-pub use crate::legacy::machine::*;

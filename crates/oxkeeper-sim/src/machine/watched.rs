@@ -13,7 +13,7 @@ use oxkeeper_replica::output::PeerOutput;
 use oxkeeper_replica::report::{Report, WriteStats};
 use oxkeeper_replica::session::ExpiryBuckets;
 use oxkeeper_replica::transfer::TransferEvent;
-use oxkeeper_replica::{Control, Effects, Event, Input, Now, Outputs, Replica, Setup, Signals, State, WatchTable};
+use oxkeeper_replica::{Control, Effects, Event, Input, Now, Outputs, Replica, Setup, State, WatchTable};
 use oxkeeper_server::core::replica::CoreReplica;
 use oxkeeper_types::persist::{Persist, Persisted};
 use oxkeeper_types::{Epoch, Millis, SessionId, Zxid};
@@ -83,8 +83,6 @@ pub struct Watched {
     budget: Option<Budget>,
     /// The sessions of the inputs that the replica holds.
     held_sessions: Vec<SessionId>,
-    /// Signals that callers of the deprecated methods have yet to poll.
-    pub(crate) unpolled: Signals,
 }
 
 fn observe(machine: usize, seen: Observation) {
@@ -103,15 +101,7 @@ impl Watched {
         if let Some(upgrading) = options.local_sessions {
             (setup.local_sessions, setup.local_session_upgrading) = (true, upgrading);
         }
-        Watched::wrap(Replica::with_setup(setup, state, now), state, machine, options, readable)
-    }
-    pub(crate) fn wrap(
-        replica: Replica,
-        state: &State,
-        machine: usize,
-        options: &RunOptions,
-        readable: bool,
-    ) -> Watched {
+        let replica = Replica::with_setup(setup, state, now);
         let zab = replica.zab_report();
         let epochs = zab.map(|zab| (zab.accepted_epoch, zab.current_epoch));
         let (last, digest) = (state.tree.last_processed(), state.tree.digest());
@@ -126,7 +116,6 @@ impl Watched {
             fault_injector: FaultInjector::new(options.planted),
             budget: Budget::of(options, machine),
             held_sessions: Vec::new(),
-            unpolled: Signals::default(),
         }
     }
     fn observe(&self, seen: Observation) {

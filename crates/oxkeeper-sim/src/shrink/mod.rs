@@ -7,9 +7,6 @@ use self::simplify::{SETTINGS, simplify};
 use crate::fault;
 use crate::swarm::RunOptions;
 
-#[doc(hidden)]
-pub use crate::legacy::shrink::*;
-
 /// What is removed from a run, in command-line form.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Reduction {

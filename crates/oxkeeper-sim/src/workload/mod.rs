@@ -11,6 +11,3 @@ pub use burst::Burst;
 pub use client::{Client, Pending};
 pub use contender::Locks;
 pub use requests::Operation;
-
-#[doc(hidden)]
-pub use crate::legacy::workload::*;
