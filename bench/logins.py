@@ -46,7 +46,7 @@ def set_up(mechanism: str, stack: contextlib.ExitStack) -> Path:
 def build() -> str:
     """Kerberos needs a dynamically linked binary, so the default is not the static package's."""
     if "OXKEEPER_BIN" not in os.environ:
-        subprocess.check_call(["cargo", "build", "--profile", "dist", "--quiet"], cwd=ROOT)
+        subprocess.check_call(["cargo", "build", "--profile", "dist", "--quiet", "-poxkeeper"], cwd=ROOT)
         os.environ["OXKEEPER_BIN"] = str(tools.TARGET / "dist/oxkeeper")
     return tools.build()
 
