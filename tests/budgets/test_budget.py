@@ -110,7 +110,7 @@ def test_a_watch_leak_stops_only_its_client(scope):
     paths = [f"/{n:01000}" for n in range(1000)]
     # A client would ignore the error of a setWatches.
     with ignoring_close():
-        for round_ in range(50):
+        for round_ in range(60):
             equal(leaker.one((101, bytes(8), 0, len(paths), *[f"/{round_}{path}" for path in paths], 0)), 0)
     server.logs("there is no memory for its watches")
     check_peak(server)
@@ -136,6 +136,32 @@ def test_clients_that_do_not_read_or_finish_are_closed(scope):
     for hoarder in hoarders:
         hoarder.drop()
     wait("empty buffers", lambda: metric(server, "oxkeeper_memory_buffered_bytes") == 0)
+
+
+def test_many_large_responses_wait_instead_of_failing(scope):
+    server = Server(scope, LIMITED).start().ready()
+    equal(Pipeline(server).one(create("/large", 1_000_000)), 0)
+
+    def read_together():
+        together = [Pipeline(server) for _ in range(100)]
+        for client in together:
+            client.send([get("/large")] * 3)
+        return in_parallel(lambda client: [client.result() for _ in range(3)], together) == [[0] * 3] * len(together)
+
+    # A stalled machine makes prompt readers look slow.
+    wait("a round without a disconnect", read_together)
+    check_peak(server)
+
+
+def test_a_full_server_takes_over_a_client_with_many_watches(scope):
+    server = Server(scope, LIMITED).start().ready()
+    client = Pipeline(server)
+    client.until_refused(lambda n: create(f"/{n}", VALUE), 8)
+    for part in range(20):
+        paths = [f"/{part:02}{n:031}" for n in range(2500)]
+        equal(client.one((101, bytes(8), 0, len(paths), *paths, 0)), 0)
+    equal(Pipeline(server).run([watch("/0"), delete("/0")]), [0, 0])
+    check_peak(server)
 
 
 def test_connections(scope):

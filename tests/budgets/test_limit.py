@@ -5,8 +5,9 @@ import subprocess
 import time
 
 from harness import BINARY, HOST, ROOT, Server, digest, equal, wait
-from load import Pipeline, by_role, create, get, trio
+from load import Pipeline, by_role, create, get, put, trio
 
+PING = (11,)
 OTHER = "127.0.0.2"
 SUPER = f"DigestAuthenticationProvider.superDigest={digest('root')}"
 
@@ -37,8 +38,10 @@ def test_a_capped_client_is_slowed_and_keeps_its_session(scope):
     equal((row["target"], row["rate"], row["connections"]), (OTHER, 10, 2))
     start = time.monotonic()
     counts = [client.send([get("/lock")] * 35) for client in clients]
-    equal({client.result() for _ in range(counts[0]) for client in clients}, {0})
-    # Longer than the session timeout, without a ping from the clients.
+    for client in clients * counts[0]:
+        equal(client.result(), 0)
+        client.send([PING])
+    # Longer than the session timeout, while the clients' pings wait behind their requests.
     assert time.monotonic() - start > 6 and clients[0].pings > 0
 
     limit(server, "--rate", "1", "--for", "1h", OTHER)
@@ -54,6 +57,19 @@ def test_a_capped_client_is_slowed_and_keeps_its_session(scope):
     audit = scope.dir / "zookeeper_audit.log"
     wait("the audit log", lambda: f"operation=limit\tchange=remove the limit of address {OTHER}" in audit.read_text())
     assert "cap address 127.0.0.2 at 10 requests/s for 3600 s" in server.command("events", ROOT).body.decode()
+
+
+def test_a_backlog_blocks_no_writer_and_keeps_no_dead_session(scope):
+    server = Server(scope).start().ready()
+    writer, frozen, free = Pipeline(server, OTHER), Pipeline(server, OTHER, timeout_ms=4000), Pipeline(server)
+    equal([writer.one(create("/node")), frozen.one(create("/lock", flags=1))], [0, 0])
+    limit(server, "--rate", "1", "--for", "1h", OTHER)
+    frozen.send([get("/lock")] * 10_000)
+    # More than the sockets hold.
+    count = writer.send([put("/node", 10_000)] * 1500)
+    wait("the end of the frozen client's session", lambda: free.one(get("/lock")) != 0)
+    limit(server, "--remove", OTHER)
+    equal({writer.result() for _ in range(count)}, {0})
 
 
 def test_a_block_applies_everywhere_and_survives_restarts(scope):
@@ -84,7 +100,8 @@ def test_identities_and_sessions_are_blocked_until_the_time_is_over(scope):
     login(ann, "ann:secret")
     limit(server, "--block", "--for", "1h", "digest:ann")
     assert ann.is_closed() and not other.is_closed()
-    again = Pipeline(server, resume=ann)
+    assert is_blocked(server, resume=ann), "a handshake would renew the session"
+    again = Pipeline(server)
     again.send([(100, 0, "digest", "ann:secret"), create("/slipped")])
     wait("the close", again.is_closed)
     assert other.one(get("/slipped")) != 0

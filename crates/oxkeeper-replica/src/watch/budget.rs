@@ -42,9 +42,10 @@ impl WatchTable {
     /// watches leaves room for the others.
     pub(crate) fn admit(&self, conn: ConnId, path: &str) -> Result<(), ErrorCode> {
         let paths = self.watched_path_count(conn) + 1;
+        let mean_bytes = self.paths.text_bytes() / self.paths.len().max(1);
         let code = match () {
             () if self.limits.paths_max.is_some_and(|max| paths > max) => ErrorCode::QuotaExceeded,
-            () if cost(paths, paths * path.len()) > self.room() => ErrorCode::NotReadOnly,
+            () if cost(paths, (paths - 1) * mean_bytes + path.len()) > self.room() => ErrorCode::NotReadOnly,
             () => return Ok(()),
         };
         if self.find(conn, path).is_some() { Ok(()) } else { Err(code) }
@@ -81,6 +82,15 @@ mod tests {
         assert!(table.admit_restored(10, 100).is_ok() && table.admit_restored(first, 0).is_err());
         [1, 2].into_iter().for_each(|conn| table.close(ConnId(conn)));
         assert_eq!(table.memory(), 0);
+    }
+
+    #[test]
+    fn one_long_path_is_not_priced_like_many() {
+        let mut table = WatchTable::new();
+        table.limits_mut().paths_max = Some(1000);
+        fill(&mut table, 1);
+        *table.limits_mut() = WatchLimits { bytes_max: Some(1 << 20), paths_max: None };
+        assert_eq!(table.admit(ConnId(1), &"x".repeat(2000)), Ok(()));
     }
 
     #[test]

@@ -57,8 +57,11 @@ impl Connection {
     /// The pass began at `start`, consumed `bytes` and left `rest`.
     pub(super) fn account(&mut self, port: &ClientPort, tally: &Tally, bytes: usize, rest: &[u8], start: u64) {
         let arrived = self.blocked_since.unwrap_or(start);
-        // Waiting for the client to send or to read is not the server's latency.
-        let is_blocked = starts_with_whole_frame(rest) && !self.interrupted && self.sender.waiting() == 0;
+        // Waiting for the client to send or to read, or for its `limit`, is not the server's latency.
+        let is_blocked = starts_with_whole_frame(rest)
+            && !self.interrupted
+            && self.sender.waiting() == 0
+            && !self.pacing.is_waiting();
         self.blocked_since = is_blocked.then_some(if tally.taken == 0 { arrived } else { start });
         if tally.taken == 0 {
             return;

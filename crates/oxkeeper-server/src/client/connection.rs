@@ -6,8 +6,8 @@
 
 use super::accept;
 use super::activity::Activity;
-use super::buffers::identity_bytes;
-use super::io_thread::{Buffers, READ_BYTES};
+use super::buffers::{DelayedRead, identity_bytes};
+use super::io_thread::Buffers;
 use super::large_read::LargeRead;
 use super::limits::Pacing;
 use super::port::ClientPort;
@@ -90,6 +90,7 @@ pub struct Connection {
     pub(super) is_listed_as_stalled: bool,
     pub(super) identity_bytes: usize,
     pub(super) pacing: Pacing,
+    pub(super) delayed_read: Option<DelayedRead>,
 }
 
 impl Connection {
@@ -135,6 +136,7 @@ impl Connection {
             is_listed_as_stalled: false,
             identity_bytes: 0,
             pacing: Pacing::default(),
+            delayed_read: None,
         })
     }
 
@@ -179,7 +181,7 @@ impl Connection {
             turn => turn,
         };
         self.touch_if_active(port, scratch, unsent_bytes);
-        scratch.have_grown |= self.count_buffers(port, self.pending.capacity());
+        scratch.have_grown |= self.count_buffers(port, self.pending.capacity() + self.pacing.ahead_bytes());
         if turn == Turn::Open && self.waits_for_core_only() {
             self.link.sender.lend(self.sender.lend());
             self.sender_is_lent = true;
@@ -391,7 +393,11 @@ impl Connection {
     /// Reads and processes input until the socket is empty or a request must wait.
     fn read_and_take(&mut self, port: &ClientPort, scratch: &mut Buffers, out: &mut Vec<u8>) -> Result<(), End> {
         while self.readable && self.may_read(port) && !self.is_turn_over(port, out) {
-            let read = (&*self.sender.socket).read(&mut scratch.read);
+            let mut has_more = true;
+            let read = self.pacing.read(&self.sender.socket, &mut scratch.read).map(|(length, more)| {
+                has_more = more;
+                length
+            });
             if !self.is_settled {
                 self.settle(port, &read);
             }
@@ -410,8 +416,7 @@ impl Connection {
             };
             self.work += n;
             self.activity.on_read();
-            // A short read means that the socket is empty; more input will raise an event.
-            self.readable = !self.sender.socket.is_emptied(n, READ_BYTES) || self.peer_closed;
+            self.readable = has_more || self.peer_closed;
             let read = std::mem::take(&mut scratch.read);
             let result = self.take_new_input(port, scratch, &read[..n], out);
             scratch.read = read;

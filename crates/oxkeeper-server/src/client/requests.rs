@@ -1,6 +1,7 @@
 //! Carries out what the protocol state machine decodes: serves reads, submits writes, and applies the server's limits.
 
 use super::accounting::Tally;
+use super::buffers::SMALL_OUTPUT_BYTES;
 use super::connection::Connection;
 use super::io_thread::{Buffers, SUBMITTED_BYTES_MAX};
 use super::large_read::LargeRead;
@@ -319,7 +320,8 @@ impl Connection {
         reading: &mut Reading<'s>,
         out: &mut Vec<u8>,
     ) -> Result<bool, End> {
-        if !self.lock_state(port, reading, out)? {
+        let is_delayed = self.delayed_read.is_some() && self.delays_large_response(port, scratch, op);
+        if is_delayed || !self.lock_state(port, reading, out)? {
             return Ok(false);
         }
         let state = reading.state.as_ref().expect("taken above");
@@ -334,9 +336,18 @@ impl Connection {
             _ if port.keeper.serves_flags(request) => Some((self.read_keeper_flags(port, state, request, out), 0)),
             _ => self.with_read_context(port, namespaces, |context| state.read_within(context, request, out)),
         };
+        if (served.is_none() || out.len() - start > SMALL_OUTPUT_BYTES) && self.delays_large_response(port, scratch, op)
+        {
+            out.truncate(start);
+            return Ok(false);
+        }
         let Some((done, work)) = served else {
-            return Ok(self.begin_large_read(port, &mut scratch.large_reads, (state, namespaces), (request, keeper)));
+            let has_begun =
+                self.begin_large_read(port, &mut scratch.large_reads, (state, namespaces), (request, keeper));
+            self.delayed_read.take_if(|_| has_begun);
+            return Ok(has_begun);
         };
+        self.delayed_read = None;
         check_restored(op, done).inspect_err(|_| out.truncate(start))?;
         self.work += work;
         reading.tally.read(op, xid, body);

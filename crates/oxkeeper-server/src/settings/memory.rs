@@ -38,9 +38,10 @@ fn detect(read: Read) -> Option<MemoryLimit> {
 fn limit_files(mount: &str, groups: &str) -> Option<Vec<PathBuf>> {
     let has_memory = |list: &str| list.split(',').any(|name| name == "memory");
     let (paths, kind) = mount.split_once(" - ")?;
-    let (file, is_v2) = match Vec::from_iter(kind.split(' '))[..] {
-        ["cgroup2", ..] => ("memory.max", true),
-        ["cgroup", _, options] if has_memory(options) => ("memory.limit_in_bytes", false),
+    // The kernel throttles a process at `memory.high`.
+    let (files, is_v2): (&[&str], _) = match Vec::from_iter(kind.split(' '))[..] {
+        ["cgroup2", ..] => (&["memory.max", "memory.high"], true),
+        ["cgroup", _, options] if has_memory(options) => (&["memory.limit_in_bytes"], false),
         _ => return None,
     };
     let group = groups.lines().find_map(|line| {
@@ -51,7 +52,8 @@ fn limit_files(mount: &str, groups: &str) -> Option<Vec<PathBuf>> {
     let (root, point) = (fields.next()?, PathBuf::from(fields.next()?));
     // A container may see only its own part of the hierarchy.
     let below = Path::new(group).strip_prefix(root).unwrap_or(Path::new(""));
-    Some(below.ancestors().map(|dir| point.join(dir).join(file)).collect())
+    let dirs = below.ancestors().map(|dir| point.join(dir));
+    Some(dirs.flat_map(|dir| files.iter().map(move |file| dir.join(file))).collect())
 }
 
 #[cfg(test)]
@@ -72,7 +74,7 @@ mod tests {
     fn the_lowest_limit_of_any_ancestor_applies() {
         let files = [("/sys/fs/cgroup/pod/zk/memory.max", "max\n"), ("/sys/fs/cgroup/pod/memory.max", "2000\n")];
         assert_eq!(limit(V2, "0::/pod/zk\n", &files), (2000, "the cgroup"));
-        assert_eq!(limit(V2, "0::/\n", &[("/sys/fs/cgroup/memory.max", "3000\n")]), (3000, "the cgroup"));
+        assert_eq!(limit(V2, "0::/\n", &[("/sys/fs/cgroup/memory.high", "3000\n")]), (3000, "the cgroup"));
         assert_eq!(limit(V2, "0::/other\n", &files), (4_096_000, "the host"));
     }
 

@@ -10,12 +10,14 @@ use oxkeeper_replica::auth::public_user_name;
 use oxkeeper_replica::options::AuthOptions;
 use oxkeeper_types::{Id, Millis, SessionId};
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::net::IpAddr;
 
 pub(crate) const LIMITS_MAX: usize = 1000;
 pub(crate) const DURATION_MAX: Millis = Millis(30 * 86_400_000);
+/// The oldest are kept, because they hold the locks.
+const BLOCKED_SESSIONS_MAX: usize = 10_000;
 /// A client that was idle may use up this much of its rate at once. It also makes up for late timers.
 const BURST_MICROS: u64 = 100_000;
 
@@ -84,6 +86,9 @@ pub(crate) struct Limit {
     received: Millis,
     /// In microseconds.
     next_slot: AtomicU64,
+    /// The sessions that a block has matched. A handshake renews its session before the client logs in, so a blocked identity
+    /// would keep its locks by reconnecting.
+    sessions: Mutex<BTreeSet<SessionId>>,
 }
 
 impl Limit {
@@ -93,6 +98,13 @@ impl Limit {
 
     pub fn blocks(&self) -> bool {
         self.entry.rate == 0
+    }
+
+    pub fn block_session(&self, session: SessionId) {
+        let mut sessions = lock(&self.sessions);
+        if session != SessionId::NONE && sessions.len() < BLOCKED_SESSIONS_MAX {
+            sessions.insert(session);
+        }
     }
 
     /// Reserves the time at which one request may proceed. Connections that share the limit get theirs in turn.
@@ -139,10 +151,16 @@ impl Limits {
         found.filter(|limit| limit.entry.remaining_ms > 0).cloned().collect()
     }
 
+    /// The block that has matched this session earlier.
+    pub fn blocking(&self, session: SessionId) -> Option<Arc<Limit>> {
+        lock(&self.table).limits.values().find(|limit| lock(&limit.sessions).contains(&session)).cloned()
+    }
+
     /// Adopts the newer entries, and ends those whose time is over. Returns whether the limits in force have changed.
     pub fn update(&self, entries: Vec<Entry>, now: Millis) -> bool {
         let (mut table, mut has_changed) = (lock(&self.table), false);
-        let new = |entry| Arc::new(Limit { entry, received: now, next_slot: AtomicU64::new(0) });
+        let new =
+            |entry| Arc::new(Limit { entry, received: now, next_slot: AtomicU64::new(0), sessions: Mutex::default() });
         for mut entry in entries {
             let known = table.limits.get(&entry.target).map(|limit| limit.at(now));
             // Two members may each have filled their table at the same time.

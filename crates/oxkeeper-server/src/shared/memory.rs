@@ -30,7 +30,13 @@ impl MemoryLimit {
         self.budget() / 5 * 4
     }
 
-    /// What watches may take beyond the budget, so that a full server still serves locks and caches. Connections get twice that.
+    /// What watches may take beyond the budget, so that a full server still serves locks and caches, and takes over the clients of
+    /// a failed member. It overlaps the room for a second tree, which a server needs in full only while it has no clients.
+    fn watch_grace(&self) -> u64 {
+        self.bytes / 8
+    }
+
+    /// Connections may take twice this beyond the budget.
     fn grace(&self) -> u64 {
         self.bytes / 32
     }
@@ -131,13 +137,14 @@ impl MemoryState {
     /// What the others leave to the watches. A tree that has outgrown the budget does not take their grace.
     pub fn watches_max(&self) -> Option<u64> {
         let limit = self.limit()?;
-        Some(limit.budget().saturating_sub(self.needed.load(Relaxed) + self.connection_bytes()) + limit.grace())
+        Some(limit.budget().saturating_sub(self.needed.load(Relaxed) + self.connection_bytes()) + limit.watch_grace())
     }
 
     pub fn admits_connection(&self) -> bool {
         self.limit().is_none_or(|limit| {
-            let left = limit.budget().saturating_sub(self.needed.load(Relaxed)) + 2 * limit.grace();
-            self.watches.load(Relaxed) + self.connection_bytes() < left
+            let left = limit.budget().saturating_sub(self.needed.load(Relaxed));
+            // Watches beyond the budget are in their own grace.
+            self.connection_bytes() < left.saturating_sub(self.watches.load(Relaxed)) + 2 * limit.grace()
         })
     }
 
@@ -196,7 +203,11 @@ impl Buffered {
 
     /// Large buffers that have been held for long go first.
     pub fn weight(&self, now: u64) -> u128 {
-        self.bytes() as u128 * u128::from(now.saturating_sub(self.since.load(Relaxed)) + 1)
+        self.bytes() as u128 * u128::from(self.age(now) + 1)
+    }
+
+    pub fn age(&self, now: u64) -> u64 {
+        now.saturating_sub(self.since.load(Relaxed))
     }
 
     pub fn has_outbox(&self) -> bool {

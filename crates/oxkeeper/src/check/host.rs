@@ -90,7 +90,7 @@ pub fn check_memory(config: &ServerConfig, needed: u64, out: &mut Section) {
     );
 }
 
-pub fn check_free_space(files: &FileOptions, out: &mut Section) {
+pub fn check_free_space(files: &FileOptions, margin: Option<u64>, out: &mut Section) {
     let Dirs { snapshots, logs } = &files.dirs;
     for dir in BTreeSet::from([snapshots, logs]) {
         let free = match statvfs(nearest_existing(dir)) {
@@ -101,7 +101,13 @@ pub fn check_free_space(files: &FileOptions, out: &mut Section) {
             }
         };
         let log = if dir == logs { files.log.preallocate_bytes } else { 0 };
-        let (status, advice) = rate_space(free, largest_snapshot(dir), log);
+        let (status, advice) = match rate_space(free, largest_snapshot(dir), log) {
+            (Status::Ok | Status::Warn, _) if margin.is_some_and(|margin| margin >= free) => (
+                Status::Warn,
+                ", less than diskMarginInMb, so creates and updates will be refused; lower it or free space",
+            ),
+            rated => rated,
+        };
         out.add(status, format!("{} MiB free for {}{advice}", free / MIB, dir.display()));
     }
 }

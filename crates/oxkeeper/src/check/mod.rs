@@ -72,7 +72,7 @@ fn check_all(arguments: &CheckArguments, report: &mut Report) {
     let memory_needed = data::check(&files, arguments.config.as_ref(), &mut report.section("data"));
     host::check_file_limit(&config, &mut report.section("limits"));
     host::check_memory(&config, memory_needed.unwrap_or(0), &mut report.section("memory"));
-    host::check_free_space(&files, &mut report.section("disk"));
+    host::check_free_space(&files, config.budgets.disk_margin_bytes, &mut report.section("disk"));
     // Last, because its result goes stale soonest.
     ensemble::check(&config, settings.as_ref(), &mut report.section("ensemble"));
 }

@@ -1,6 +1,7 @@
 //! A connection whose connect response precedes [`Notice::Established`]. The test takes the place of the core.
 
 use super::*;
+use crate::client::io_thread::READ_BYTES;
 use crate::observability::metrics::Metrics;
 use crate::shared::options::ClientPortOptions;
 use crate::shared::server_state::ServerState;
