@@ -6,14 +6,7 @@ mod conversation;
 
 fn script(seed: u64) -> Vec<u8> {
     let mut state = seed;
-    let mut next = || {
-        // splitmix64
-        state = state.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut z = state;
-        z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        z ^ (z >> 31)
-    };
+    let mut next = || oxkeeper_types::history::split_mix(&mut state);
     let length = 20 + next() % 600;
     (0..length).map(|_| next() as u8).collect()
 }

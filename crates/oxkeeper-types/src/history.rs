@@ -40,8 +40,17 @@ impl HistoryId {
 }
 
 /// The output function of SplitMix64. Identities are stored, so it must never change.
+#[inline]
 pub fn mix(state: u64, value: u64) -> u64 {
-    let mut z = (state ^ value).wrapping_add(0x9e37_79b9_7f4a_7c15);
+    split_mix(&mut (state ^ value))
+}
+
+/// The next number of a SplitMix64 generator: fast and reproducible, but not suitable for secrets.
+#[doc(hidden)]
+#[inline]
+pub fn split_mix(state: &mut u64) -> u64 {
+    *state = state.wrapping_add(0x9e37_79b9_7f4a_7c15);
+    let mut z = *state;
     z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
     z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
     z ^ (z >> 31)

@@ -284,10 +284,7 @@ fn members_of_text(text: &str) -> Option<Ensemble> {
 
 /// The splitmix64 mixing function.
 pub(crate) fn mixed(number: u64) -> u64 {
-    let mut z = number.wrapping_add(0x9e37_79b9_7f4a_7c15);
-    z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-    z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-    z ^ (z >> 31)
+    oxkeeper_types::history::mix(number, 0)
 }
 
 /// Whether a role continues after an event.
