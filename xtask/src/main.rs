@@ -1,6 +1,8 @@
 //! Project tasks. `cargo xtask tidy` checks the rules of the code base, and runs in the tests. `cargo xtask mutants`
 //! injects bugs into a copy of the product, which the simulator must find.
 
+#![forbid(unsafe_code)]
+
 mod compat;
 mod evidence;
 mod layers;

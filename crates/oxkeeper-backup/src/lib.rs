@@ -4,6 +4,8 @@
 //! transaction's digest against that tree and writes snapshots of it, so the snapshots in the `archive` are exact even though
 //! ZooKeeper's are fuzzy. docs/FORMATS.md describes the archive.
 
+#![forbid(unsafe_code)]
+
 mod archive;
 mod backup;
 mod config;

@@ -3,6 +3,8 @@
 //!
 //! One thread runs an epoll loop ([`swarm`]) over many connections ([`conn`]), which send a [`workload`].
 
+#![forbid(unsafe_code)]
+
 pub mod conn;
 pub mod process;
 pub mod swarm;

@@ -36,6 +36,7 @@
 //! A request is queued when you call its method, not when you await it. Dropping the future discards the response but
 //! does not cancel the request. Methods that wait or send several requests document their own cancellation behaviour.
 
+#![forbid(unsafe_code)]
 #![warn(missing_docs)]
 
 mod addresses;

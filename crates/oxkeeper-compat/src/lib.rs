@@ -15,6 +15,8 @@
 //! [`ensemble`] runs mixed ensembles, rolling replacements and faults, and [`history`] checks what clients saw. All
 //! tests are black-box: they use only sockets and processes.
 
+#![forbid(unsafe_code)]
+
 pub mod audit_story;
 pub mod departures;
 pub mod dump;

@@ -7,6 +7,8 @@
 //! The caller locates zoo.cfg (ZOOCFGDIR, ZOOCFG) and passes in SERVER_JVMFLAGS and JVMFLAGS.
 //! ZOO_DATADIR_AUTOCREATE_DISABLE in the scripts corresponds to the property `zookeeper.datadir.autocreate=false`.
 
+#![forbid(unsafe_code)]
+
 #[doc(hidden)]
 pub mod commons_cli;
 mod config;

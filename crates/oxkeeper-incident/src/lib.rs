@@ -1,5 +1,7 @@
 //! The part of the incident commands that reads files, shared by the server and `oxkeeper changes`. This is an internal crate.
 
+#![forbid(unsafe_code)]
+
 pub mod changes;
 pub mod records;
 pub mod time;

@@ -1,5 +1,7 @@
 //! Runs Oxkeeper and ZooKeeper processes for tests and benchmarks: free ports, zoo.cfg, readiness, signals and clean-up.
 
+#![forbid(unsafe_code)]
+
 use rustix::process::{Pid, kill_process};
 use std::collections::VecDeque;
 use std::fs::{self, File};

@@ -2,6 +2,8 @@
 //!
 //! This is an internal crate. It does not know the protocols that run over these connections.
 
+#![forbid(unsafe_code)]
+
 pub mod address;
 pub mod auth;
 pub mod dial;

@@ -4,6 +4,8 @@
 //! [`txn`] records. Each wire number is defined once, with its name. The meaning of requests belongs to
 //! `oxkeeper-replica`.
 
+#![forbid(unsafe_code)]
+
 pub mod client;
 pub mod election;
 pub mod extension;

@@ -13,6 +13,8 @@
 //!
 //! Read [`input`], [`output`] and [`pipeline`] first.
 
+#![forbid(unsafe_code)]
+
 mod admission;
 pub mod admission_io;
 pub mod audit;

@@ -36,6 +36,8 @@
 //! | [`observability`] | counters, audit log, pause monitor | `audit`, `stall-watch` |
 //! | [`util`] | clock, locking and logging helpers | |
 
+#![forbid(unsafe_code)]
+
 pub mod admin;
 pub mod client;
 pub mod core;

@@ -15,6 +15,8 @@
 //!
 //! This crate knows neither the application protocol nor the source of the settings.
 
+#![forbid(unsafe_code)]
+
 mod asn1;
 pub mod client;
 mod client_identity;

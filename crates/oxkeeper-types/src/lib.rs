@@ -5,6 +5,8 @@
 //!
 //! Start with [`id`]: all numbers with a meaning have a newtype there.
 
+#![forbid(unsafe_code)]
+
 pub mod acl;
 pub mod address;
 #[doc(hidden)]

@@ -30,6 +30,8 @@
 //! When a server enters an election, the replica applies its whole log, committed or not, so that tree and log have the
 //! same zxid (ZOOKEEPER-2845). TRUNC later removes what was not committed and rebuilds the tree from disk.
 
+#![forbid(unsafe_code)]
+
 mod core;
 mod degraded;
 mod disk;
