@@ -5,7 +5,18 @@ import re
 import resource
 import subprocess
 
-from harness import BINARY, ROOT, Server, digest, ensemble, equal, free_port, jute, start_all, wait
+from harness import (
+    BINARY,
+    ROOT,
+    Server,
+    digest,
+    ensemble,
+    equal,
+    free_port,
+    jute,
+    start_all,
+    wait,
+)
 from load import (
     MIB,
     QUOTA_EXCEEDED,

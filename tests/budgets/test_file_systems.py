@@ -5,7 +5,7 @@ import os
 import subprocess
 
 from harness import BINARY, Server, equal, wait
-from load import MIB, REFUSED, Pipeline, create, delete, get, put
+from load import MIB, Pipeline, create, delete, get, put
 
 VALUE = 500_000
 

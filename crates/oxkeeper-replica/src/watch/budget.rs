@@ -42,10 +42,11 @@ impl WatchTable {
     /// watches leaves room for the others.
     pub(crate) fn admit(&self, conn: ConnId, path: &str) -> Result<(), ErrorCode> {
         let paths = self.watched_path_count(conn) + 1;
-        let mean_bytes = self.paths.text_bytes() / self.paths.len().max(1);
+        // Its other paths are assumed to be as long as this one, unless the table has less text.
+        let text_bytes = ((paths - 1) * path.len()).min(self.paths.text_bytes()) + path.len();
         let code = match () {
             () if self.limits.paths_max.is_some_and(|max| paths > max) => ErrorCode::QuotaExceeded,
-            () if cost(paths, (paths - 1) * mean_bytes + path.len()) > self.room() => ErrorCode::NotReadOnly,
+            () if cost(paths, text_bytes) > self.room() => ErrorCode::NotReadOnly,
             () => return Ok(()),
         };
         if self.find(conn, path).is_some() { Ok(()) } else { Err(code) }
