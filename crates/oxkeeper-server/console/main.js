@@ -79,7 +79,9 @@ function toggleTheme() {
 }
 
 function drawFrame() {
-  const page = currentRoute().page.replace(/^top$/, "activity").replace(/^limits$/, "sessions");
+  const page = currentRoute()
+    .page.replace(/^top$/, "activity")
+    .replace(/^limits$/, "sessions");
   const { tone, title } = health();
   const ensemble = monitor.samples.at(-1);
   const links = PAGES.map(

@@ -15,6 +15,8 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
+/// Releasing may not help, as when only metadata space is short, while the space thread keeps refilling the reserve.
+const RELEASES_MAX: usize = 512;
 
 impl Reserves {
     pub fn disk_for(self: &Arc<Self>, writer: Writer) -> Arc<dyn Disk> {
@@ -39,19 +41,20 @@ impl ReserveDisk {
 
     /// Repeats `operation`, which needs about `bytes` for `path`, until it has the space.
     fn retry<T>(&self, path: &Path, bytes: u64, operation: impl Fn() -> io::Result<T>) -> io::Result<T> {
-        let (state, mut stalled, mut is_first) = (&self.reserves.state, None, true);
+        let (state, mut stalled, mut failures) = (&self.reserves.state, None, 0);
         loop {
             let error = match operation() {
                 Err(error) if is_out_of_space(&error) => error,
                 other => return other,
             };
             let Some(space) = self.space_for(path) else { return Err(error) };
-            if std::mem::take(&mut is_first) {
+            failures += 1;
+            if failures == 1 {
                 self.reserves.wait_for_probe();
                 continue;
             }
             let writer = if state.is_installing() { Writer::Log } else { self.writer };
-            if self.reserves.release(path, &error, (space, bytes), writer) {
+            if self.reserves.release(path, &error, (space, bytes), writer) && failures <= RELEASES_MAX {
                 continue;
             }
             if writer == Writer::Snapshots || state.is_stopped() {
