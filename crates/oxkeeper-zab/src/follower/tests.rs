@@ -471,6 +471,19 @@ fn a_probe_is_repeated_on_a_new_election_connection() {
 }
 
 #[test]
+fn a_voter_in_an_election_probes_a_follower_whose_probe_precedes_its_state() {
+    let mut f = Bench::new(1, crate::testing::durable(3));
+    let mut probes = |state, leader, zxid| {
+        let (from, leader, peer_epoch) = (ServerId(2), ServerId(leader), Epoch(1));
+        let notification = Notification { state, leader, zxid, round: 1, peer_epoch, version: 2, config: None };
+        let outputs = f.outputs(Input::Notification { from, notification });
+        outputs.iter().filter(|output| matches!(output, crate::Output::Ask { to, .. } if *to == from)).count()
+    };
+    assert_eq!(probes(PeerState::Looking, 2, oxkeeper_types::Zxid::NONE), 0);
+    assert_eq!([0; 2].map(|_| probes(PeerState::Following, 3, z(1, 3))), [1, 0]);
+}
+
+#[test]
 fn a_learner_leaves_a_candidate_that_has_joined_a_later_round() {
     let mut f = Bench::new(1, crate::testing::durable(3));
     f.elect(3);

@@ -66,7 +66,11 @@ impl Zab {
                     false => looking.leaders.remove(&from),
                 };
                 // A follower suspects its leader. It leaves early only if it knows that this server is not ZooKeeper.
-                if is_probe && previous.is_some_and(|theirs| theirs != from) {
+                // Its probe and its state arrive in either order.
+                let is_new_follower = is_voter && !is_looking && previous.is_none() && leader != from;
+                if is_probe && previous.is_some_and(|theirs| theirs != from)
+                    || is_new_follower && leader != self.core.me() && self.core.probers.contains(&from)
+                {
                     self.core.election.ask(|voter| voter == from, out);
                 }
             }
