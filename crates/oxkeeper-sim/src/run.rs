@@ -62,7 +62,6 @@ pub fn run(options: &RunOptions, is_shown: bool) -> Outcome {
 
 impl World {
     fn play(&mut self) {
-        self.check.clocks = self.hosts.iter().map(|host| host.clock.clone()).collect();
         if !self.run_until(self.options.duration_ms * 1000) {
             return;
         }

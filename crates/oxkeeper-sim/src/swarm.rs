@@ -186,6 +186,52 @@ impl RunOptions {
         RunOptions { members, begins_at, left_dead, locks, others, ..options }
     }
 
+    /// The base of scripted tests: one client, no faults, and an `initLimit` of one second. No field is drawn.
+    #[cfg(test)]
+    pub(crate) fn scripted(voters: usize) -> RunOptions {
+        RunOptions {
+            seed: 1,
+            voters,
+            observers: 0,
+            observer_masters: false,
+            always_operates: false,
+            weighted: false,
+            clients: 1,
+            duration_ms: 10_000,
+            faults: 0,
+            faults_skipped: Vec::new(),
+            planned: None,
+            tick_ms: 200,
+            init_limit: 5,
+            sync_limit: 5,
+            network_delay_us: 200,
+            disk_sync_us: 300,
+            think_us: 40_000,
+            pipeline: 1,
+            session_timeout_ms: 4000,
+            snap_count: 100_000,
+            commit_log_count: 500,
+            always_listens: false,
+            clock_faults: false,
+            disk_faults: false,
+            network_faults: false,
+            crashes: false,
+            old_learners: false,
+            counter_max: None,
+            late_readers: false,
+            begins_at: Zxid::ZERO,
+            members: Members::Same,
+            left_dead: LeftDead::Nobody,
+            locks: Locks::None,
+            local_sessions: None,
+            wide: false,
+            knobs: Knobs::default(),
+            weights: Vec::new(),
+            others: Others::NONE,
+            planted: None,
+        }
+    }
+
     /// The effective `left_dead`.
     pub fn left_dead(&self) -> LeftDead {
         if crate::oracle::leaves_one_dead(self) {

@@ -178,6 +178,7 @@ impl World {
             options,
         };
         world.create_foreign_hosts();
+        world.check.clocks = world.hosts.iter().map(|host| host.clock.clone()).collect();
         for n in 0..servers {
             let at = world.random.below(50_000);
             world.hosts[n].start_scheduled = true;

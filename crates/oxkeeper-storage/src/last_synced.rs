@@ -161,7 +161,7 @@ pub fn remove(disk: &dyn Disk, dirs: &Dirs) -> StorageResult<()> {
         return Ok(());
     }
     // Without the evidence, a degraded member's files would pass the next check.
-    degraded::on_replacement(disk, dirs)?;
+    degraded::on_replacement(disk, dirs, None)?;
     remove_durably(disk, &dirs.snapshots, &path)
 }
 
@@ -209,7 +209,7 @@ impl LogWriter {
     /// Call this before the history is truncated to `last`, or replaced by a snapshot at `last`.
     pub(crate) fn note_replacement(&mut self, last: Zxid) -> StorageResult<()> {
         self.is_evidence = false;
-        degraded::on_replacement(&*self.disk, &self.dirs)?;
+        degraded::on_replacement(&*self.disk, &self.dirs, Some(last))?;
         self.note(|noted| {
             noted.last = noted.last.min(last);
             noted.logs.clear();

@@ -57,6 +57,7 @@ pub(super) struct Ledger {
     /// The last transaction that this process knows to be committed.
     pub committed: Zxid,
     pub has_served: bool,
+    /// Kept until a repair completes, so that an interrupted one does not make the files count as corrupt.
     pub rolled_back_to: Option<Zxid>,
     has_no_files: bool,
     offer: Option<Offer>,
@@ -97,7 +98,7 @@ impl Ledger {
     pub fn status(&self, tree: &Tree, last_logged: Option<Zxid>) -> MemberStatus {
         let (record, applied) = (&self.record, tree.last_processed());
         let mut status = MemberStatus::new(record.directory, position_of(tree));
-        let is_rolled_back = self.rolled_back_to.is_some();
+        let is_rolled_back = self.rolled_back_to.is_some() && last_logged.is_none();
         status.identity = self.stored_identity.map(|id| Identity { confirmed: id.confirmed && !is_rolled_back, ..id });
         (status.current_epoch, status.oldest_node) = (self.current_epoch, oldest_node(tree));
         (status.is_trusted, status.is_chosen, status.has_served) =
@@ -195,8 +196,8 @@ impl Ledger {
             (self.record.identity, self.record.terms, self.record.is_chosen) = Default::default();
             (self.committed, self.record.committed, self.stored_identity) = (Zxid::ZERO, Zxid::ZERO, None);
         }
-        if self.rolled_back_to.take().is_some() {
-            self.record.identity = None;
+        if let Some(own) = &mut self.rolled_back_to {
+            (*own, self.record.identity) = (last.min(*own), None);
         }
         self.store(When::BeforeReplacement(retention), None, effects);
     }

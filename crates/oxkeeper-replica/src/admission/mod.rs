@@ -176,6 +176,7 @@ impl Admission {
             Persist::TruncateLog { zxid } => self.ledger.on_replacement(zxid, &mut cx.signals.admission),
             Persist::InstallSnapshot { zxid } => {
                 (self.has_diverged, self.snapshot_epoch) = (self.repair.is_some(), self.offered_epoch);
+                self.may_resume = false;
                 self.ledger.on_replacement(zxid, &mut cx.signals.admission);
             }
             _ => {}
@@ -259,6 +260,7 @@ impl Admission {
         let now = cx.now.monotonic;
         self.is_due = false;
         self.peers.retain(|_, peer| peer.expires.is_none_or(|at| now < at));
+        self.ledger.rolled_back_to.take_if(|_| !zab.is_degraded());
         let mut own = self.status(cx, zab);
         let mut condition = self.review_verdict(cx, zab, &own);
         let mut polled = Servers::new();

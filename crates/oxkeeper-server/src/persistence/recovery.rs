@@ -13,7 +13,7 @@ use oxkeeper_storage::log::LogWriter;
 use oxkeeper_storage::recover::{Epochs, Recovered, RecoveryReport};
 use oxkeeper_storage::recovery::accept_loss::last_recoverable;
 use oxkeeper_storage::recovery::anchor::Anchor;
-use oxkeeper_storage::recovery::degraded::{lacks_logs, recover_and_classify};
+use oxkeeper_storage::recovery::degraded::{is_permanent, lacks_logs, recover_and_classify};
 use oxkeeper_storage::recovery::gap::Hole;
 use oxkeeper_storage::recovery::identity::{self, HistoryRecord, PAIRING_FILE};
 use oxkeeper_storage::recovery::rollback::DataState;
@@ -60,7 +60,8 @@ pub(crate) fn load_and_classify(
     (admission.record, admission.seed) = (record_of(&history), random::from_system());
     (admission.has_no_files, admission.can_abstain) = (!identity::has_data(&*disk, &files.dirs)?, files.recover.heals);
     if let DataState::RolledBack(last) = data_state {
-        (admission.rolled_back_to, admission.may_resume) = (Some(last), !lacks_logs(&*disk, &files.dirs));
+        admission.rolled_back_to = Some(last);
+        admission.may_resume = !lacks_logs(&*disk, &files.dirs) && !is_permanent(&*disk, &files.dirs);
     }
     admission.config_file = command_target().to_owned();
     let Recovered { tree, last, epochs, recent, report } = recovered;
@@ -132,7 +133,7 @@ fn load_history(
 /// Logs what the operator can do if no leader can repair this degraded member.
 fn log_manual_recovery(disk: &Arc<dyn Disk>, files: &FileOptions, state: DataState) {
     let last = match state {
-        DataState::RolledBack(last) => Ok(last),
+        DataState::RolledBack(last) if !is_permanent(&**disk, &files.dirs) => Ok(last),
         _ => last_recoverable(disk.clone(), &files.dirs, &files.recover),
     };
     match last {

@@ -15,6 +15,8 @@
 mod mistakes;
 mod routines;
 mod rules;
+#[cfg(test)]
+mod tests;
 mod writer;
 
 use crate::foreign::plan::Others;

@@ -48,7 +48,7 @@ pub fn recover_and_classify(
     }
     prepare_dirs(&*disk, dirs, options)?;
     let mark = Marker::load(&*disk, dirs);
-    if let Some(Marker { kind, why }) = mark.clone() {
+    if let Some(Marker { kind, why, rolled_back_to }) = mark.clone() {
         let evidence_is_corrupt =
             disk.exists(&dirs.snapshots.join(LAST_SYNCED)) && LastSynced::load(&*disk, dirs)?.is_none();
         // Without `heals`, recovery does not look at the evidence.
@@ -56,21 +56,17 @@ pub fn recover_and_classify(
             if !options.heals {
                 return Err(StorageError::Wounded { path: dirs.snapshots.join(DEGRADED_MARKER), why });
             }
-            return Ok((degraded(&*disk, dirs, options, why, None)?, DataState::NotRolledBack));
+            let state =
+                rolled_back_to.filter(|_| kind == Kind::Lost).map_or(DataState::NotRolledBack, DataState::RolledBack);
+            return Ok((degraded(&*disk, dirs, options, why, None)?, state));
         }
     }
     // A degraded start pairs the empty directory with this one, so afterwards only the marker shows what is missing.
     let lacked_logs = mark.as_ref().is_some_and(|mark| mark.kind == Kind::NoLogs);
     if lacks_logs || (lacked_logs && !identity::has_logs(&*disk, dirs)?) {
-        let rolled_back = rolled_back_to(&disk, dirs, options, None)?;
-        return resume_or_degrade(
-            disk,
-            dirs,
-            options,
-            Marker { kind: Kind::NoLogs, why: Mismatch::NoLogs.describe(dirs) },
-            rolled_back,
-            None,
-        );
+        let rolled_back_to = rolled_back_to(&disk, dirs, options, None)?;
+        let marker = Marker { kind: Kind::NoLogs, why: Mismatch::NoLogs.describe(dirs), rolled_back_to };
+        return resume_or_degrade(disk, dirs, options, marker, None);
     }
     let recovered = match staged_disk::on_success(&disk, |disk| recover(disk, dirs, options)) {
         Err(refusal) if options.heals && is_loss(&refusal) => return handle_loss(disk, dirs, options, &refusal),
@@ -101,7 +97,7 @@ fn handle_loss(
         None if rolled_back.is_some() || lacks_snapshot => Kind::Recheck,
         None => Kind::Lost,
     };
-    resume_or_degrade(disk, dirs, options, Marker { kind, why: refusal.fact() }, rolled_back, hole)
+    resume_or_degrade(disk, dirs, options, Marker { kind, why: refusal.fact(), rolled_back_to: rolled_back }, hole)
 }
 
 /// Applies an approved restore, or marks the member as degraded.
@@ -109,18 +105,17 @@ fn resume_or_degrade(
     disk: Arc<dyn Disk>,
     dirs: &Dirs,
     options: &RecoverOptions,
-    Marker { kind, why }: Marker,
-    rolled_back: Option<Zxid>,
+    marker: Marker,
     hole: Option<Hole>,
 ) -> StorageResult<(Recovered, DataState)> {
-    if let Some(last) = rolled_back
+    if let Some(last) = marker.rolled_back_to
         && rollback::is_approved(&*disk, dirs, last)?
     {
         return Ok((accept_files(disk, dirs, options)?, DataState::Resumed));
     }
-    Marker::store(&*disk, dirs, kind, &why)?;
-    let state = rolled_back.map_or(DataState::NotRolledBack, DataState::RolledBack);
-    Ok((degraded(&*disk, dirs, options, why, hole)?, state))
+    marker.store(&*disk, dirs)?;
+    let state = marker.rolled_back_to.map_or(DataState::NotRolledBack, DataState::RolledBack);
+    Ok((degraded(&*disk, dirs, options, marker.why, hole)?, state))
 }
 
 /// The last zxid of files that are consistent in themselves, so that ZooKeeper would serve them.
@@ -173,12 +168,17 @@ pub fn lacks_logs(disk: &dyn Disk, dirs: &Dirs) -> bool {
     Marker::load(disk, dirs).is_some_and(|mark| mark.kind == Kind::NoLogs)
 }
 
-/// Called when a leader's history starts to replace the files. The member then stays degraded until that completes.
-pub(crate) fn on_replacement(disk: &dyn Disk, dirs: &Dirs) -> StorageResult<()> {
-    match reason(disk, dirs) {
-        Some(why) => mark(disk, dirs, &why),
-        None => Ok(()),
-    }
+/// Whether only a leader or the operator can end the member's degraded state.
+pub fn is_permanent(disk: &dyn Disk, dirs: &Dirs) -> bool {
+    Marker::load(disk, dirs).is_some_and(|mark| mark.kind == Kind::Lost)
+}
+
+/// Called when a leader's history up to `last` starts to replace the files, or with `None` when the evidence of the loss is
+/// removed. The member then stays degraded until a repair completes.
+pub(crate) fn on_replacement(disk: &dyn Disk, dirs: &Dirs, last: Option<Zxid>) -> StorageResult<()> {
+    let Some(marker) = Marker::load(disk, dirs) else { return Ok(()) };
+    let rolled_back_to = marker.rolled_back_to.zip(last).map(|(own, last)| own.min(last));
+    Marker { kind: Kind::Lost, rolled_back_to, ..marker }.store(disk, dirs)
 }
 
 /// Makes the files as they are the member's whole history, and drops the evidence that there was more.
@@ -202,7 +202,7 @@ pub(crate) fn accept_files(disk: Arc<dyn Disk>, dirs: &Dirs, options: &RecoverOp
 
 /// Keeps a running member degraded across restarts, until a leader has repaired it or the operator accepts its files.
 pub fn mark(disk: &dyn Disk, dirs: &Dirs, why: &str) -> StorageResult<()> {
-    Marker::store(disk, dirs, Kind::Lost, why)
+    Marker::lost(why.to_owned()).store(disk, dirs)
 }
 
 pub fn is_degraded(disk: &dyn Disk, dirs: &Dirs) -> bool {

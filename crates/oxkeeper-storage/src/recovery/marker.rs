@@ -4,6 +4,7 @@ use crate::disk::{Disk, read_all};
 use crate::epoch_file::replace_file;
 use crate::error::StorageResult;
 use crate::names::{DEGRADED_MARKER, Dirs};
+use oxkeeper_types::Zxid;
 use std::io;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -21,6 +22,8 @@ pub(super) enum Kind {
 const NAMES: [(Kind, &str); 4] =
     [(Kind::Lost, "lost"), (Kind::Gap, "gap"), (Kind::Recheck, "recheck"), (Kind::NoLogs, "no-logs")];
 
+const ZXID_KEY: &str = " lastZxid=";
+
 /// Not valid UTF-8. Earlier releases make a marker permanent by storing its decoded text again, which changes this byte and
 /// so invalidates the `kind` line.
 const END: &[u8] = b"\n\xff";
@@ -29,9 +32,15 @@ const END: &[u8] = b"\n\xff";
 pub(super) struct Marker {
     pub kind: Kind,
     pub why: String,
+    /// The last zxid of rolled-back files. It outlasts them if a repair is interrupted.
+    pub rolled_back_to: Option<Zxid>,
 }
 
 impl Marker {
+    pub fn lost(why: String) -> Marker {
+        Marker { kind: Kind::Lost, why, rolled_back_to: None }
+    }
+
     pub fn load(disk: &dyn Disk, dirs: &Dirs) -> Option<Marker> {
         match read_all(disk, &dirs.snapshots.join(DEGRADED_MARKER)) {
             Ok(bytes) => Some(Marker::parse(&bytes)),
@@ -39,21 +48,24 @@ impl Marker {
             // The marker counts even if it is unreadable.
             Err(error) => {
                 let why = format!("the marker file {DEGRADED_MARKER} cannot be read: {error}");
-                Some(Marker { kind: Kind::Lost, why })
+                Some(Marker::lost(why))
             }
         }
     }
 
-    pub fn store(disk: &dyn Disk, dirs: &Dirs, kind: Kind, why: &str) -> StorageResult<()> {
-        let (_, name) = NAMES.iter().find(|(named, _)| *named == kind).expect("every kind has a name");
-        replace_file(disk, &dirs.snapshots, DEGRADED_MARKER, &[format!("{why}\nkind={name}").as_bytes(), END].concat())
+    pub fn store(&self, disk: &dyn Disk, dirs: &Dirs) -> StorageResult<()> {
+        let (_, name) = NAMES.iter().find(|(kind, _)| *kind == self.kind).expect("every kind has a name");
+        let zxid = self.rolled_back_to.map(|last| format!("{ZXID_KEY}{:x}", last.0)).unwrap_or_default();
+        let text = format!("{}\nkind={name}{zxid}", self.why);
+        replace_file(disk, &dirs.snapshots, DEGRADED_MARKER, &[text.as_bytes(), END].concat())
     }
 
     fn parse(bytes: &[u8]) -> Marker {
         let typed = bytes.strip_suffix(END).and_then(|text| str::from_utf8(text).ok()?.rsplit_once("\nkind="));
-        if let Some((why, name)) = typed {
+        if let Some((why, line)) = typed {
+            let (name, zxid) = line.split_once(ZXID_KEY).unwrap_or((line, ""));
             let kind = NAMES.iter().find(|(_, known)| *known == name).map_or(Kind::Lost, |(kind, _)| *kind);
-            return Marker { kind, why: why.into() };
+            return Marker { kind, why: why.into(), rolled_back_to: i64::from_str_radix(zxid, 16).ok().map(Zxid) };
         }
         let text = String::from_utf8_lossy(bytes);
         let earlier_releases = [
@@ -62,7 +74,7 @@ impl Marker {
         ];
         let found = earlier_releases.into_iter().find_map(|(kind, suffix)| Some((kind, text.strip_suffix(suffix)?)));
         let (kind, why) = found.unwrap_or((Kind::Lost, &text));
-        Marker { kind, why: why.into() }
+        Marker { kind, why: why.into(), rolled_back_to: None }
     }
 }
 
@@ -78,7 +90,7 @@ mod tests {
             ("why\nOther members may have the transactions that are missing.", Kind::Gap),
             ("why\nThe files are checked again at every start.", Kind::Recheck),
         ] {
-            assert_eq!(Marker::parse(text.as_bytes()), Marker { kind, why: "why".into() });
+            assert_eq!(Marker::parse(text.as_bytes()), Marker { kind, why: "why".into(), rolled_back_to: None });
         }
     }
 
@@ -86,9 +98,12 @@ mod tests {
     fn a_marker_keeps_its_kind_until_an_earlier_release_rewrites_it() {
         let (disk, dirs) = (FaultDisk::new(), Dirs::new("/data".as_ref(), None));
         disk.create_dir_all(&dirs.snapshots).unwrap();
-        for (kind, _) in NAMES {
-            Marker::store(&disk, &dirs, kind, "why").unwrap();
-            assert_eq!(Marker::load(&disk, &dirs), Some(Marker { kind, why: "why".into() }));
+        for ((kind, _), rolled_back_to) in
+            NAMES.into_iter().zip([Some(Zxid(0x2_0000_000a)), None, Some(Zxid::ZERO), None])
+        {
+            let marker = Marker { kind, why: "why".into(), rolled_back_to };
+            marker.store(&disk, &dirs).unwrap();
+            assert_eq!(Marker::load(&disk, &dirs), Some(marker));
             let bytes = read_all(&disk, &dirs.snapshots.join(DEGRADED_MARKER)).unwrap();
             assert_eq!(Marker::parse(String::from_utf8_lossy(&bytes).as_bytes()).kind, Kind::Lost);
         }

@@ -25,7 +25,7 @@ pub use crate::legacy::decision::should_resume;
 pub enum DataState {
     /// Intact or corrupt. Either may hold transactions that resuming would discard.
     NotRolledBack,
-    /// Consistent up to this zxid, and not voting.
+    /// Consistent up to this zxid, or it was until a repair began. Not voting.
     RolledBack(Zxid),
     /// Voting, but with nothing that contradicts a restore: it has already resumed, or it has no transaction log.
     Resumed,

@@ -52,6 +52,24 @@ fn rolled_back_member_keeps_its_files_and_stays_degraded() {
 }
 
 #[test]
+fn an_interrupted_repair_still_counts_as_a_rollback() {
+    for call in 1.. {
+        let (server, mut leader_tree) = (restored(), start(&member()).unwrap().tree);
+        let mut persister = persister(&server, &start(&server).unwrap());
+        server.disk.fail_call(call, Fault::Stop);
+        let finished = server.install(&mut persister, &mut leader_tree).is_ok();
+        server.disk.crash(Loss::Random(call));
+        server.disk.heal();
+        assert_eq!(state(&server), DataState::RolledBack(Zxid(z(2, 6))), "call {call}");
+        if finished {
+            // The files are no longer those that were approved.
+            approve(&server.disk, &server.dirs, Zxid(z(2, 6))).unwrap();
+            return assert!(call > 10 && start(&server).unwrap().report.wound.is_some());
+        }
+    }
+}
+
+#[test]
 fn a_refused_start_changes_nothing() {
     let mut server = member();
     server.options.heals = false;
