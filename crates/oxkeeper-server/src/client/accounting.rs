@@ -61,7 +61,7 @@ impl Connection {
         let is_blocked = starts_with_whole_frame(rest)
             && !self.interrupted
             && self.sender.waiting() == 0
-            && !self.pacing.is_waiting();
+            && !self.pacing.is_waiting(port);
         self.blocked_since = is_blocked.then_some(if tally.taken == 0 { arrived } else { start });
         if tally.taken == 0 {
             return;

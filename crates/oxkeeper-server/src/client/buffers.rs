@@ -95,7 +95,6 @@ impl Connection {
     }
 
     /// Whether a read with a large response must be repeated later. The wait is bounded, because it holds up the client's pings.
-    #[cold]
     pub(super) fn delays_large_response(&mut self, port: &ClientPort, scratch: &mut Buffers, op: OpCode) -> bool {
         let (memory, now) = (&port.core.memory, port.serving.clock.micros());
         // Restoring watches twice would lose the events that the first time found.

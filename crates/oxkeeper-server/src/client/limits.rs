@@ -55,8 +55,9 @@ impl Pacing {
         self.slot = None;
     }
 
-    pub fn is_waiting(&self) -> bool {
-        self.slot.is_some()
+    /// A slot is void once the table has changed.
+    pub fn is_waiting(&self, port: &ClientPort) -> bool {
+        self.slot.is_some() && self.generation == port.core.incidents.limits.generation()
     }
 
     fn reserve(&mut self, now: u64) -> u64 {
