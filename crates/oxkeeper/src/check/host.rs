@@ -68,6 +68,8 @@ pub fn check_file_limit(config: &Config, out: &mut Section) {
     out.add(status, format!("{message}; raise it (ulimit -Hn, LimitNOFILE)"));
 }
 
+const MEMORY_MIN: u64 = 32 * MIB;
+
 pub fn check_memory(config: &ServerConfig, needed: u64, out: &mut Section) {
     let Some(limit) = MemoryLimit::of(config) else { return out.ok("there is no memory limit") };
     if let Some(system) = MemoryLimit::of_system().filter(|system| system.bytes < limit.bytes) {
@@ -77,6 +79,7 @@ pub fn check_memory(config: &ServerConfig, needed: u64, out: &mut Section) {
         _ if needed >= limit.budget() => {
             (Status::Warn, ", so creates will be refused; raise the limit or delete nodes")
         }
+        _ if limit.bytes < MEMORY_MIN => (Status::Warn, "; the server needs at least 32 MiB to stay within a limit"),
         _ if needed >= limit.warning() => (Status::Warn, "; raise the limit before it is used up"),
         _ => (Status::Ok, ""),
     };
