@@ -2,7 +2,7 @@
 //! server.
 //!
 //! ```text
-//! cargo build --release && cargo run --release --manifest-path bench/clients/Cargo.toml -- [WORKLOAD...]
+//! cargo build --release -p oxkeeper && cargo run --release --manifest-path bench/clients/Cargo.toml -- [WORKLOAD...]
 //! ```
 //!
 //! Only this process is measured. The server, and the writer whose changes are watched, are separate processes.

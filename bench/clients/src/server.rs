@@ -20,7 +20,7 @@ impl Server {
         let mut command = Command::new(&binary);
         command.args(["server", "-Dzookeeper.admin.enableServer=false"]).arg(port.to_string()).arg(&dir);
         let process = Process::spawn(&mut command, &dir.join("output"))
-            .unwrap_or_else(|error| panic!("{}: {error}; `cargo build --release` makes it", binary.display()));
+            .unwrap_or_else(|error| panic!("{}: {error}; `cargo build --release -p oxkeeper` makes it", binary.display()));
         let mut server = Server { address: format!("127.0.0.1:{port}"), process, dir };
         if let Err(error) = server.process.wait_until_serving(([127, 0, 0, 1], port).into()) {
             panic!("{error}:\n{}", server.process.log());
