@@ -1,8 +1,7 @@
-//! Source mutants: bugs in production code that the simulator must find. Run `cargo xtask mutants [NAME ...]`.
+//! Source mutants: bugs in production code that the tests must find. Run `cargo xtask mutants [NAME ...]`.
 //!
 //! All are compiled as switches into one scratch copy of the sources ([`scratch`]), and an environment variable selects one ([`hunt`]).
-//! `RESULTS.md` records what found each. `cargo xtask tidy` checks that every pattern matches exactly once, so that no mutant is silently
-//! lost. The built-in mutants (`oxkeeper-sim --all-mutants`) need no extra build.
+//! `cargo xtask tidy` checks that every pattern matches exactly once, so that no mutant is silently lost.
 
 mod clients;
 mod failover;
@@ -16,19 +15,15 @@ mod replica;
 mod scratch;
 mod server;
 mod storage;
-mod table;
 mod transfer;
 mod zab;
 
-use hunt::Found;
 use std::path::Path;
 use std::process::ExitCode;
-use std::sync::Mutex;
-use std::time::Duration;
-use table::Table;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
-/// The default search time, shared by the mutants that their recorded seeds do not find.
-const MINUTES: u64 = 30;
+/// The default limit of the search. The rarest mutants need about 2,000 seeds.
+const SEEDS: u64 = 10_000;
 
 pub struct Mutant {
     name: &'static str,
@@ -52,110 +47,73 @@ fn all() -> impl Iterator<Item = &'static Mutant> {
         .chain(oracle::MUTANTS)
 }
 
-/// Mutants that the simulator does not find, and why. They run only when named, or with `--afresh`.
-const GAPS: &[(&str, &str)] = &[
-    ("dead-leader-elected", "its followers cannot reach it, and look again"),
-    ("elects-while-cutting", "disk requests complete in order, so accepting an epoch waits for the truncation"),
-    ("waits-for-who-has-left", "it costs time and breaks no rule; `sim/tests/seeds.rs` looks at the time"),
-    (
-        "snapshot-named-for-commits",
-        "it needs a learner far behind when more is committed than one apply batch holds; `replica/tests/ensemble.rs` covers that",
-    ),
-    (
-        "image-of-the-old-tree",
-        "a replacement waits for the image writer, which holds the files: it needs a thread that is held up in between",
-    ),
-    ("lost-role-owes", "the next transaction that is applied takes it away"),
-    (
-        "answered-behind-silence",
-        "it needs a request forwarded by the client's previous server, right between a write and a sync; `replica::output` has a test",
-    ),
-    ("session-ids-again", "it needs two starts at the same millisecond of the clock"),
-    (
-        "half-replaced-files-count",
-        "it needs a crash while a snapshot takes the place of files with a gap; `storage/tests/degraded.rs` covers that",
-    ),
-    ("old-dial-taken", "the server at that address leads, or closes the link"),
-    (
-        "old-connection-read-on",
-        "it needs a client that comes back while what it has sent lies unread; `replica/tests/ensemble.rs` covers that",
-    ),
-    (
-        "snapshot-before-the-cut",
-        "it needs a crash between the name of a leader's snapshot and the removal of the log; `storage/tests/recovery.rs` covers that",
-    ),
-    (
-        "torn-sector-is-damage",
-        "it needs a crash that keeps the end of a long record and not its middle; `storage::log` has a test",
-    ),
-    (
-        "core-left-lying",
-        "the core's own thread looks again at its next deadline; `server/tests/combiner_model.rs` has threads that sleep for ever",
-    ),
-    ("last-vote-not-repeated", "a looking server soon repeats its vote; `server/tests/election_port.rs` covers that"),
-    (
-        "cut-not-synced",
-        "it needs a loss of power between the epoch write after a truncation and the next transaction; `storage/tests/crash.rs` covers that",
-    ),
-    (
-        "list-without-a-quorum",
-        "it is committed when faults are over; `replica/tests/ensemble/reconfiguration.rs` covers that",
-    ),
-    (
-        "leaders-list-ignored",
-        "notifications and the leader's history also carry the membership; `zab::follower` has a test",
-    ),
-    ("follows-who-has-left", "such a leader leaves by itself; `zab::follower` has a test"),
-    (
-        "new-voter-not-counted",
-        "it needs an epoch that begins between the proposal of a membership and its commit, and cannot without the new voter; `zab/tests/reconfiguration` covers that",
-    ),
-    ("votes-of-the-old-list", "votes are soon repeated; `zab::election` has a test"),
-    (
-        "list-of-the-tree-unread",
-        "it needs files that have lost a membership that the tree still has; `replica::reconfigure` has a test",
-    ),
-    ("outdated-list-returns", "it needs a file-based membership change between reconfigs; `zab::election` has a test"),
-    (
-        "failover-without-barrier",
-        "it needs a follower that returns to the same leader before its write commits; `replica/tests/ensemble/failover.rs` covers that",
-    ),
-    ("certain-from-the-answer", "responses take less than the third of the timeout that is held in reserve"),
-];
-
-/// Mutants that the simulator does not run or finds too rarely, and the `cargo test` arguments that must find each.
+/// Mutants that the simulator does not run or finds too rarely, by the arguments of `cargo test` that must find each.
 const UNIT_TESTED: &[(&str, &[&str])] = &[
-    ("archive-adopts-any-ensemble", &["-p", "oxkeeper-backup", "--lib"]),
-    ("failover-hides-membership", &["-p", "oxkeeper-replica", "--test", "ensemble"]),
-    ("lost-list-counts", &["-p", "oxkeeper-zab", "--lib"]),
-    ("foreign-log-read", &["-p", "oxkeeper-storage", "--test", "recovery"]),
+    (
+        "-p oxkeeper-zab",
+        &[
+            "cut-at-an-epoch",
+            "dead-leader-elected",
+            "elects-while-cutting",
+            "follows-who-has-left",
+            "leaders-list-ignored",
+            "lost-list-counts",
+            "new-voter-not-counted",
+            "outdated-list-returns",
+            "votes-of-the-old-list",
+            "waits-for-who-has-left",
+        ],
+    ),
+    (
+        "-p oxkeeper-replica --lib --test ensemble -- --skip admission::model",
+        &[
+            "answered-behind-silence",
+            "failover-hides-membership",
+            "failover-without-barrier",
+            "image-of-the-old-tree",
+            "list-of-the-tree-unread",
+            "list-without-a-quorum",
+            "lost-role-owes",
+            "old-connection-read-on",
+            "session-ids-again",
+            "snapshot-named-for-commits",
+        ],
+    ),
+    (
+        "-p oxkeeper-storage --lib --test crash --test degraded --test recovery",
+        &[
+            "cut-not-synced",
+            "foreign-log-read",
+            "half-replaced-files-count",
+            "snapshot-before-the-cut",
+            "torn-sector-is-damage",
+        ],
+    ),
+    (
+        "-p oxkeeper-server --test combiner_model --test election_port",
+        &["core-left-lying", "last-vote-not-repeated", "old-dial-taken"],
+    ),
+    ("-p oxkeeper-client --lib", &["certain-from-the-answer"]),
+    ("-p oxkeeper-backup --lib", &["archive-adopts-any-ensemble"]),
 ];
 
-fn gap(mutant: &Mutant) -> Option<&'static str> {
-    GAPS.iter().find(|(name, _)| *name == mutant.name).map(|(_, why)| *why)
-}
-
-/// Reports patterns that do not match exactly once, and mutants missing from the table.
+/// Reports patterns that do not match exactly once, and unit-tested mutants that do not exist.
 pub fn check(root: &Path) -> Vec<String> {
-    let mut findings = scratch::mismatches(root);
-    match Table::read(root) {
-        Ok(table) => findings.extend(table.mismatches()),
-        Err(text) => findings.push(text),
-    }
-    findings
+    let listed = UNIT_TESTED.iter().flat_map(|(_, names)| names.iter());
+    let unknown = listed.filter(|name| !all().any(|mutant| mutant.name == **name));
+    let unknown = unknown.map(|name| format!("xtask/src/mutants/mod.rs: there is no mutant '{name}'"));
+    scratch::mismatches(root).into_iter().chain(unknown).collect()
 }
 
 struct Options {
     mutants: Vec<&'static Mutant>,
-    time: Duration,
+    seeds: u64,
     jobs: usize,
-    /// Ignore the recorded seeds.
-    afresh: bool,
 }
 
 impl Options {
     fn parse(words: &[String]) -> Result<Options, String> {
-        let (mut names, mut minutes, mut jobs, mut afresh) = (Vec::new(), MINUTES, 1, false);
+        let (mut names, mut seeds, mut jobs) = (Vec::new(), SEEDS, 2);
         let mut words = words.iter();
         while let Some(word) = words.next() {
             let mut number = || {
@@ -163,9 +121,8 @@ impl Options {
                 number.ok_or_else(|| format!("{word} needs a number"))
             };
             match word.as_str() {
-                "--minutes" => minutes = number()?,
+                "--seeds" => seeds = number()?,
                 "--jobs" => jobs = number()? as usize,
-                "--afresh" => afresh = true,
                 name if all().any(|mutant| mutant.name == name) => names.push(name),
                 unknown => {
                     let known: Vec<&str> = all().map(|mutant| mutant.name).collect();
@@ -173,17 +130,13 @@ impl Options {
                 }
             }
         }
-        let is_due = |mutant: &&Mutant| match names.is_empty() {
-            true => afresh || gap(mutant).is_none(),
-            false => names.contains(&mutant.name),
-        };
-        let mutants = all().filter(is_due).collect();
-        Ok(Options { mutants, time: Duration::from_secs(60 * minutes), jobs, afresh })
+        let mutants = all().filter(|mutant| names.is_empty() || names.contains(&mutant.name)).collect();
+        Ok(Options { mutants, seeds, jobs })
     }
 }
 
 pub fn run(root: &Path, words: &[String]) -> ExitCode {
-    match Options::parse(words).and_then(|hunt| run_mutants(root, &hunt)) {
+    match Options::parse(words).and_then(|options| run_mutants(root, options)) {
         Ok(0) => ExitCode::SUCCESS,
         Ok(_) => ExitCode::FAILURE,
         Err(text) => {
@@ -193,43 +146,34 @@ pub fn run(root: &Path, words: &[String]) -> ExitCode {
     }
 }
 
-/// Updates the table, and returns the number of mutants not found.
-fn run_mutants(root: &Path, hunt: &Options) -> Result<usize, String> {
-    let program = scratch::build(root)?;
-    let missed = Mutex::new(Vec::new());
-    let report = |mutant: &Mutant, found: &Found| {
-        let mut missed = missed.lock().expect("no thread panics");
-        // It may have been edited meanwhile.
-        let mut table = Table::read(root)?;
-        table.note(mutant, found);
-        table.write(root)?;
-        println!("{}", table.row(mutant));
-        if found.rule.is_empty() && gap(mutant).is_none() {
-            missed.push(mutant.name);
+/// Prints a line for each mutant, and returns the number of survivors.
+fn run_mutants(root: &Path, Options { mut mutants, seeds, jobs }: Options) -> Result<usize, String> {
+    let survivors = AtomicUsize::new(0);
+    let report = |Mutant { name, what, like, .. }: &Mutant, found: Option<String>| match found {
+        Some(by) => println!("ok {name}: found by {by}"),
+        None => {
+            survivors.fetch_add(1, Relaxed);
+            println!("FAIL {name}: no test notices that {what} (similar bugs: {like})");
         }
-        Ok(())
     };
-    let mut groups = vec![Vec::new(); hunt.jobs];
-    for (index, &mutant) in hunt.mutants.iter().enumerate() {
-        let known = Table::read(root)?.seed_of(mutant).filter(|_| !hunt.afresh);
-        let again = known.map(|seed| hunt::try_seed(&program, mutant.name, seed)).transpose()?.flatten();
-        match (again, UNIT_TESTED.iter().find(|(name, _)| *name == mutant.name)) {
-            (Some(Found { seed, rule, .. }), _) => println!("{}: found by seed {seed}, {rule}", mutant.name),
-            (None, Some((name, tests))) => report(mutant, &scratch::run_unit_tests(root, tests, name)?)?,
-            (None, None) => groups[index % hunt.jobs].push(mutant),
+    scratch::copy_sources(root)?;
+    for (tests, names) in UNIT_TESTED {
+        let tested: Vec<_> = mutants.extract_if(.., |mutant| names.contains(&mutant.name)).collect();
+        if !tested.is_empty() && scratch::first_failure(root, tests, "")?.is_some() {
+            return Err(format!("'cargo test {tests}' fails without a mutant"));
+        }
+        for mutant in tested {
+            report(mutant, scratch::first_failure(root, tests, mutant.name)?);
         }
     }
-    std::thread::scope(|scope| {
-        let search = |group| scope.spawn(|| hunt::search(&program, group, hunt.time, &report));
-        let workers: Vec<_> = groups.into_iter().map(search).collect();
-        workers.into_iter().try_for_each(|worker| worker.join().expect("no thread panics"))
-    })?;
-    let missed = missed.into_inner().expect("no thread panics");
-    let known_gaps = hunt.mutants.iter().filter(|mutant| gap(mutant).is_some()).count();
-    let expected = hunt.mutants.len() - known_gaps;
-    println!("{} of {expected} mutants found, not counting {known_gaps} known survivors", expected - missed.len());
-    if !missed.is_empty() {
-        println!("not found: {}", missed.join(", "));
+    if !mutants.is_empty() {
+        let program = scratch::build_simulator(root)?;
+        std::thread::scope(|scope| {
+            let share = |job| mutants.iter().copied().skip(job).step_by(jobs).collect();
+            let search = |share| scope.spawn(|| hunt::search(&program, share, seeds, &report));
+            let workers: Vec<_> = (0..jobs).map(share).map(search).collect();
+            workers.into_iter().try_for_each(|worker| worker.join().expect("no thread panics"))
+        })?;
     }
-    Ok(missed.len())
+    Ok(survivors.into_inner())
 }

@@ -1,12 +1,10 @@
 //! The scratch copy in `target/mutants/tree`, in which every mutant is a switch. Its build is kept between runs.
 
-use super::hunt::Found;
 use super::{Mutant, all};
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::time::Instant;
 
 const SCRATCH: &str = "target/mutants";
 
@@ -99,40 +97,39 @@ fn mutated(root: &Path) -> Result<BTreeMap<String, String>, String> {
 }
 
 /// Builds the copy's simulator, and returns its path.
-pub fn build(root: &Path) -> Result<PathBuf, String> {
-    let scratch = root.join(SCRATCH);
-    copy_sources(root, &scratch.join("tree"))?;
+pub fn build_simulator(root: &Path) -> Result<PathBuf, String> {
     let mut build = cargo(root, &["build", "--release", "-p", "oxkeeper-sim"]);
     if !build.status().map_err(|error| format!("cargo: {error}"))?.success() {
         return Err("the mutants do not build".to_string());
     }
-    Ok(scratch.join("build/release/oxkeeper-sim"))
+    Ok(root.join(SCRATCH).join("build/release/oxkeeper-sim"))
 }
 
 fn cargo(root: &Path, arguments: &[&str]) -> Command {
     let mut cargo = Command::new("cargo");
     cargo.arg("--quiet").args(arguments).current_dir(root.join(SCRATCH).join("tree"));
     cargo.env("CARGO_TARGET_DIR", root.join(SCRATCH).join("build")).env("RUSTFLAGS", "-Awarnings");
+    cargo.env("CARGO_PROFILE_DEV_DEBUG", "none");
     cargo
 }
 
-/// Runs the selected tests without and with the mutant. The first test that fails only with it counts as the rule.
-pub fn run_unit_tests(root: &Path, tests: &[&str], mutant: &str) -> Result<Found, String> {
-    let test = |mutant: &str| {
-        let mut command = cargo(root, &["test", "--release"]);
-        command.args(tests).env("OXKEEPER_MUTANT", mutant).output().map_err(|error| format!("cargo: {error}"))
-    };
-    if !test("")?.status.success() {
-        return Err(format!("'cargo test {}' fails without a mutant", tests.join(" ")));
+/// The first test that fails with this mutant. `tests` are the arguments of `cargo test`.
+pub fn first_failure(root: &Path, tests: &str, mutant: &str) -> Result<Option<String>, String> {
+    let mut command = cargo(root, &["test"]);
+    command.args(tests.split(' ')).env("OXKEEPER_MUTANT", mutant).env("RUST_BACKTRACE", "0");
+    let output = command.output().map_err(|error| format!("cargo: {error}"))?;
+    let text = String::from_utf8_lossy(&output.stdout);
+    match text.lines().find_map(|line| line.strip_prefix("---- ")?.strip_suffix(" stdout ----")) {
+        None if !output.status.success() => {
+            Err(format!("cargo test {tests}: {}", String::from_utf8_lossy(&output.stderr)))
+        }
+        failed => Ok(failed.map(str::to_owned)),
     }
-    let began = Instant::now();
-    let output = String::from_utf8_lossy(&test(mutant)?.stdout).into_owned();
-    let failed = output.lines().find_map(|line| line.strip_prefix("---- ")?.strip_suffix(" stdout ----"));
-    Ok(Found { seed: 0, rule: failed.unwrap_or_default().to_string(), took: began.elapsed() })
 }
 
 /// Copies the working tree with the mutants applied. Unchanged files keep their times, so that builds are incremental.
-fn copy_sources(root: &Path, tree: &Path) -> Result<(), String> {
+pub fn copy_sources(root: &Path) -> Result<(), String> {
+    let tree = &root.join(SCRATCH).join("tree");
     let mut mutated = mutated(root)?;
     let mut git = Command::new("git");
     git.args(["ls-files", "--cached", "--others", "--exclude-standard"]);

@@ -51,7 +51,7 @@ pub const MUTANTS: &[Mutant] = &[
         name: "half-replaced-files-count",
         what: "files that a leader's snapshot has partly replaced count as repaired",
         like: "",
-        edits: &[("storage/src/last_synced.rs", "degraded::on_replacement(&*self.disk, &self.dirs)?;", "")],
+        edits: &[("storage/src/last_synced.rs", "degraded::on_replacement(&*self.disk, &self.dirs, Some(last))?;", "")],
     },
     Mutant {
         name: "snapshot-before-the-cut",
