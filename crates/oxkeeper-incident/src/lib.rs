@@ -4,4 +4,5 @@
 
 pub mod changes;
 pub mod records;
-pub mod time;
+
+pub use oxkeeper_export::time;

@@ -11,8 +11,8 @@ use crate::shell::Shell;
 use crate::subtree::change::{Change, Mode};
 use crate::subtree::json;
 use crate::subtree::location::Place;
-use oxkeeper_incident::changes::recover_command;
-use oxkeeper_incident::time::{parse_hex, time_text};
+use oxkeeper_export::recover::recover_command;
+use oxkeeper_export::time::{parse_hex, time_text};
 use oxkeeper_types::{Stat, Zxid, path};
 
 const COMMANDS_MAX: usize = 20;

@@ -4,7 +4,7 @@ use super::rows;
 use crate::output::{Fields, Output};
 use crate::printer::Printer;
 use crate::terminal::{Colour, Colours};
-use oxkeeper_incident::time::time_text;
+use oxkeeper_export::time::time_text;
 use serde_json::Value;
 
 /// A heading, the field that it shows, and how.

@@ -10,7 +10,7 @@ use crate::printer::Printer;
 use crate::shell::Shell;
 use crate::signals::Signals;
 use oxkeeper_client::{Client, ClientError, OpCode, SessionState, call};
-use oxkeeper_incident::time::{Since, time_text};
+use oxkeeper_export::time::{Since, time_text};
 use oxkeeper_proto::extension::command::IncidentQuery;
 use serde_json::Value;
 use std::time::Duration;

@@ -11,6 +11,7 @@ mod select;
 mod tests;
 
 pub use files::{Files, Progress};
+pub use oxkeeper_export::recover::recover_command;
 pub use replay::is_within;
 
 use crate::records::Clients;
@@ -276,23 +277,6 @@ fn data_json(Data { start, length }: &Data) -> Value {
         Ok(text) => json!({ "text": text, "bytes": length, "truncated": is_truncated }),
         Err(_) => json!({ "base64": BASE64_STANDARD.encode(start), "bytes": length, "truncated": is_truncated }),
     }
-}
-
-/// The command that undoes a change. `option` is empty or ends with a space.
-///
-/// The Oxkeeper shell and bash read the path as one word. So do other POSIX shells, except for the last form, in which they
-/// find no quote that could end the word early.
-pub fn recover_command(option: &str, path: &str, before: Zxid) -> String {
-    let word = if path.chars().all(|c| c.is_alphanumeric() || "/-_.:@+=,".contains(c)) {
-        path.to_owned()
-    } else if !path.contains('\'') {
-        format!("'{path}'")
-    } else if !path.contains(['"', '$', '`', '\\', '!']) {
-        format!("\"{path}\"")
-    } else {
-        format!("$'{}'", path.replace('\\', r"\\").replace('\'', r"\x27"))
-    };
-    format!("recover {option}{word} {before}")
 }
 
 /// Loads the newest readable snapshot from `base` on that was complete before `zxid`, or else the oldest that was begun
