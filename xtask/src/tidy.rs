@@ -18,8 +18,9 @@ const EDGES: &[(&str, &[&str])] = &[
     ("oxkeeper-replica", &["types", "proto", "tree", "zab"]),
     ("oxkeeper-storage", &["types", "proto", "tree"]),
     ("oxkeeper-incident", &["types", "proto", "tree", "storage", "export"]),
-    ("oxkeeper-client", &["types", "proto", "tls", "sasl"]),
-    ("oxkeeper-recipes", &["client"]),
+    // Only the tests of these two use `server` and `launcher`.
+    ("oxkeeper-client", &["types", "proto", "tls", "sasl", "server", "launcher"]),
+    ("oxkeeper-recipes", &["client", "server", "launcher"]),
     ("oxkeeper-tls", &[]),
     ("oxkeeper-launcher", &[]),
     ("oxkeeper-sasl", &[]),
@@ -33,8 +34,8 @@ const EDGES: &[(&str, &[&str])] = &[
             "client", "incident", "launcher", "export",
         ],
     ),
-    // `tree` for the text of a quota, `incident` for times, `proto` for the commands in `sync` paths.
-    ("oxkeeper-cli", &["client", "recipes", "export", "incident", "config", "tree", "proto", "types"]),
+    // `tree` for the text of a quota, `proto` for the commands in `sync` paths.
+    ("oxkeeper-cli", &["client", "recipes", "export", "config", "tree", "proto", "types"]),
     // `config` for the Commons CLI parser.
     ("oxkeeper-tools", &["config", "storage", "tree", "proto", "types"]),
     (
@@ -43,12 +44,12 @@ const EDGES: &[(&str, &[&str])] = &[
     ),
     // `storage` for the names and the lock of a data directory.
     ("oxkeeper-scripts", &["client", "config", "storage", "tls", "types"]),
-    // `proto` for the peers that its tests play, `recipes` for tests against its server.
+    // `proto` for the peers that its tests play.
     (
         "oxkeeper",
         &[
             "server", "machine", "backup", "cli", "tools", "scripts", "tls", "sasl", "zab", "config", "types",
-            "client", "proto", "recipes", "incident", "storage", "launcher",
+            "client", "proto", "incident", "storage", "launcher",
         ],
     ),
     ("oxkeeper-compat", &["client", "recipes", "proto", "types", "storage", "tree", "launcher"]),

@@ -2,6 +2,8 @@
 
 #![forbid(unsafe_code)]
 
+mod proxy;
+
 use rustix::process::{Pid, kill_process};
 use std::collections::VecDeque;
 use std::fs::{self, File};
@@ -14,6 +16,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
+pub use proxy::Proxy;
 pub use rustix::process::Signal;
 
 /// Bounds every wait; generous enough for a busy machine.
@@ -75,6 +78,23 @@ fn poll<T>(what: &str, mut check: impl FnMut() -> io::Result<Option<T>>) -> io::
         std::thread::sleep(Duration::from_millis(5));
     }
     Err(io::Error::new(io::ErrorKind::TimedOut, format!("timed out waiting for {what}")))
+}
+
+/// Polls until `check` is true, and panics after [`TIMEOUT`].
+#[track_caller]
+pub fn eventually(what: &str, mut check: impl FnMut() -> bool) {
+    poll(what, || Ok(check().then_some(()))).unwrap();
+}
+
+/// The response to a four-letter word on a loopback port; empty if the server is unreachable.
+pub fn ask(port: u16, word: &str) -> String {
+    let mut text = String::new();
+    if let Ok(mut socket) = TcpStream::connect((Ipv4Addr::LOCALHOST, port)) {
+        socket.set_read_timeout(Some(TIMEOUT)).unwrap();
+        // The server may exit at any moment.
+        let _ = socket.write_all(word.as_bytes()).and_then(|()| socket.read_to_string(&mut text));
+    }
+    text
 }
 
 /// Sends a signal. For SIGSTOP it also waits for the stop, because threads keep running until one of them handles it.
@@ -166,5 +186,18 @@ impl DerefMut for Process {
 impl Drop for Process {
     fn drop(&mut self) {
         self.crash();
+    }
+}
+
+/// A seeded random number generator.
+pub struct Random(pub u64);
+
+impl Random {
+    pub fn draw(&mut self) -> u64 {
+        self.0 = self.0.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
+        self.0 >> 24
+    }
+    pub fn bytes(&mut self, length: usize) -> Vec<u8> {
+        (0..length).map(|_| self.draw() as u8).collect()
     }
 }

@@ -2,6 +2,7 @@
 
 mod watched_disk;
 
+use oxkeeper_launcher::{TIMEOUT, eventually};
 use oxkeeper_server::oxkeeper_client::blocking::{Client, Options};
 use oxkeeper_server::oxkeeper_client::{Acl, ClientError, CreateMode, Id, Perms};
 use oxkeeper_server::{Error, FailureKind, Role, Server, TestEnsemble};
@@ -10,18 +11,8 @@ use std::io::{ErrorKind, Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, mpsc};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 use watched_disk::WatchedDisk;
-
-const TIMEOUT: Duration = Duration::from_secs(60);
-
-fn eventually(what: &str, mut condition: impl FnMut() -> bool) {
-    let start = Instant::now();
-    while !condition() {
-        assert!(start.elapsed() < TIMEOUT, "timed out: {what}");
-        std::thread::sleep(Duration::from_millis(5));
-    }
-}
 
 fn create(client: &Client, path: &str) -> Result<String, ClientError> {
     client.create(path, "", CreateMode::Persistent)

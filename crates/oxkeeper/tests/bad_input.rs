@@ -60,19 +60,19 @@ fn bad(kind: usize, random: &mut Random) -> (Vec<u8>, bool) {
         2 => (handshake()[..20].to_vec(), true),
         3 => (after_handshake(request(1, b"\0\0\0\x02/a")[..14].to_vec()), true),
         // Invalid lengths.
-        4 => (i32::to_be_bytes(-1 - (random.next() % 1000) as i32).to_vec(), false),
+        4 => (i32::to_be_bytes(-1 - (random.draw() % 1000) as i32).to_vec(), false),
         5 => (after_handshake(i32::MAX.to_be_bytes().to_vec()), false),
         6 => (after_handshake(2_000_000i32.to_be_bytes().to_vec()), false),
         // Unknown or internal operations.
-        7 => (after_handshake(request(1000 + (random.next() % 1000) as i32, b"")), false),
+        7 => (after_handshake(request(1000 + (random.draw() % 1000) as i32, b"")), false),
         // A short header, a body of the wrong type, or wrong inner lengths.
         8 => (after_handshake(framed(&[1, 2])), false),
         9 => {
-            let op = [1, 2, 3, 4, 5, 6, 7, 8, 14, 15, 101, 105, 106][(random.next() % 13) as usize];
+            let op = [1, 2, 3, 4, 5, 6, 7, 8, 14, 15, 101, 105, 106][(random.draw() % 13) as usize];
             (after_handshake(request(op, &[0x7f, 0xff, 0xff, 0xff, 1, 2])), true)
         }
         10 => {
-            let length = (random.next() % 200) as usize;
+            let length = (random.draw() % 200) as usize;
             let noise = random.bytes(length);
             (after_handshake(framed(&noise)), true)
         }
@@ -237,7 +237,7 @@ fn a_wrong_password_leaves_the_owner_of_the_session_alone() {
 fn the_oldest_unread_four_letter_responses_are_dropped() {
     const NAME_BYTES: usize = 500_000;
     const NODES: usize = 24;
-    let (_scratch, server) = gate::single("unread-dumps", "");
+    let (_scratch, server) = single("unread-dumps", "");
     let client = server.client();
     for n in 0..NODES {
         client.create(&format!("/{}{n}", "x".repeat(NAME_BYTES)), b"", CreateMode::Ephemeral).unwrap();

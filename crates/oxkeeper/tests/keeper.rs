@@ -3,7 +3,6 @@
 mod ensemble;
 mod wire;
 
-use crate::processes::gate::{Gate, connect, single};
 use crate::processes::*;
 use oxkeeper_client::{ChildFilter, CreateMode, retry};
 use oxkeeper_types::ErrorCode::{self, *};
@@ -357,17 +356,21 @@ async fn the_rust_client_gives_the_same_results_with_and_without_the_extensions(
         let (_scratch, server) = single("keeper-client", lines);
         let mut wire = Wire::plain(server.port);
         wire.ok(multi(MULTI, [create("/app", b"", 0), create("/keeper", b"", 0), create(FLAGS, &F220, 0)]));
-        let gate = Gate::to(server.port);
-        let client = connect(&format!("{}/app", gate.address())).await;
+        let proxy = Proxy::to(server.port);
+        let client = oxkeeper_client::Client::builder()
+            .connect_timeout(PATIENCE)
+            .connect(&format!("{}/app", proxy.address()))
+            .await
+            .unwrap();
         client.create_if_not_exists("/p", "first", CreateMode::Persistent).await.unwrap();
         client.create_if_not_exists("/p", "second", CreateMode::Ephemeral).await.unwrap();
         let orphan = client.create_if_not_exists("/none/a", "", CreateMode::Persistent).await;
         let sequential = client.create_if_not_exists("/s", "", CreateMode::PersistentSequential).await;
         assert_eq!([orphan, sequential].map(|result| result.unwrap_err().code()), [Some(NoNode), Some(BadArguments)]);
-        assert_eq!(gate.connections(), 1, "a stored node announces nothing");
+        assert_eq!(proxy.connections(), 1, "a stored node announces nothing");
 
-        gate.cut();
-        gate.mend();
+        proxy.cut();
+        proxy.restore();
         retry(|| client.create_if_not_exists("/e", "mine", CreateMode::Ephemeral)).await.unwrap();
         let parent = wire.stat("/app");
         assert_eq!(client.children_filtered("/", ChildFilter::Ephemeral).await, Result::Ok((vec!["e".into()], parent)));

@@ -198,7 +198,7 @@ fn the_null_provider_leaves_only_the_version_and_state_in_mntr() {
         names.sort_unstable();
         names.join(" ")
     };
-    let (_scratch, server) = crate::processes::gate::single("null-metrics", null);
+    let (_scratch, server) = crate::processes::single("null-metrics", null);
     assert_eq!(names(server.port), "zk_server_state zk_version");
     let mut trio = Trio::new("null-metrics", |_, text, _| text + null);
     (1..=2).for_each(|id| trio.start_again(id));

@@ -1,7 +1,6 @@
 //! The shell as a process: its names, start options, properties and connection messages. `tests/clients/shell` compares
 //! its commands with ZooKeeper's shell.
 
-use crate::processes::gate::*;
 use crate::processes::*;
 use oxkeeper_client::CreateMode;
 use std::io::{BufRead, BufReader, Write};
@@ -137,20 +136,34 @@ impl Open {
 #[test]
 fn an_idle_prompt_prints_watch_and_connection_events() {
     let (_scratch, server) = single("shell-events", "");
-    let gate = Gate::to(server.port);
-    let mut shell = Open::new(&format!("127.0.0.1:{}", gate.port()));
+    let proxy = Proxy::to(server.port);
+    let mut shell = Open::new(&format!("127.0.0.1:{}", proxy.port()));
     shell.wait_for("state:SyncConnected type:None");
     shell.type_line("stat -w /later");
     shell.type_line("get -w /zookeeper");
     // The second command has completed, so both watches are set.
     shell.wait_for("CONNECTED) 1] ");
-    gate.cut();
+    proxy.cut();
     shell.wait_for("state:Disconnected type:None path:null");
-    gate.mend();
+    proxy.restore();
     shell.wait_for("state:SyncConnected type:None path:null");
     server.client().create("/later", b"", CreateMode::Persistent).unwrap();
     shell.wait_for("state:SyncConnected type:NodeCreated path:/later zxid: ");
     shell.type_line("quit");
     shell.wait_for("state:Closed type:None path:null");
     assert!(wait(&mut shell.child).success());
+}
+
+#[test]
+fn the_shell_obeys_disable_auto_watch_reset() {
+    let (scratch, server) = single("watch-reset-shell", "");
+    let proxy = Proxy::to(server.port);
+    let mut command = crate::processes::shell::shell(proxy.port(), &scratch.0);
+    command.env("CLIENT_JVMFLAGS", "-Dzookeeper.disableAutoWatchReset=true -Dzookeeper.shuffleDnsResponse=true");
+    let mut child = command.args(["--quiet", "watch", "/"]).stderr(Stdio::piped()).spawn().unwrap();
+    let mut lines = BufReader::new(child.stderr.take().unwrap()).lines().map(Result::unwrap);
+    let first = lines.next();
+    proxy.cut();
+    assert_eq!((wait(&mut child).code(), first.as_deref()), (Some(1), Some("watching /")));
+    assert!(lines.any(|line| line.contains("disableAutoWatchReset is set")));
 }

@@ -1,6 +1,5 @@
 //! Both clients, the shell, the scripts and the probes, against a server that has only a TLS client port.
 
-use crate::processes::gate::soon;
 use crate::processes::*;
 use oxkeeper_client::tls::{Options, Reload, StoreFile, Tls, TlsError, rustls};
 use oxkeeper_client::{Client, ClientError, CreateMode, blocking};
@@ -9,6 +8,7 @@ use std::io::{BufRead, Write};
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
 use std::sync::Arc;
+use tokio::time::timeout;
 
 const BINARY: &str = env!("CARGO_BIN_EXE_oxkeeper");
 
@@ -71,11 +71,11 @@ async fn the_async_client_gets_its_certificates_identity_and_transfers_large_dat
     // More than a socket buffer holds.
     let created: Vec<_> = (0..20).map(|n| client.create(&format!("/{n}"), &data, CreateMode::Persistent)).collect();
     for created in created {
-        soon("creation", created).await.unwrap();
+        timeout(PATIENCE, created).await.unwrap().unwrap();
     }
     let read: Vec<_> = (0..20).map(|n| client.get(&format!("/{n}"))).collect();
     for read in read {
-        assert!(soon("data", read).await.unwrap().0 == data);
+        assert!(timeout(PATIENCE, read).await.unwrap().unwrap().0 == data);
     }
     client.close().await.unwrap();
 }
@@ -86,7 +86,7 @@ async fn an_untrusted_or_misnamed_server_is_refused() {
     let port = secured.server.port;
     let refusal = async |tls: Result<Tls, TlsError>, host: String| {
         let client = Client::builder().impatient().transport(tls.unwrap()).start(&host.parse().unwrap()).unwrap();
-        match soon("refusal", client.exists("/")).await {
+        match timeout(PATIENCE, client.exists("/")).await.unwrap() {
             Err(ClientError::Unreachable { last, .. }) => last,
             other => panic!("{host}: {other:?}"),
         }

@@ -9,13 +9,12 @@ use oxkeeper_storage::fault_disk::FaultDisk;
 use std::io::{Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpStream};
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+
+#[allow(unused_imports)]
+pub use oxkeeper_launcher::{TIMEOUT, eventually};
 
 /// Whether every connection uses TLS: `connections_tls.rs` reruns the tests of `connections.rs` that way.
 const IS_TLS: bool = env!("CARGO_CRATE_NAME").len() == "connections_tls".len();
-
-/// Generous enough for a slow machine.
-pub const TIMEOUT: Duration = Duration::from_secs(60);
 
 pub struct TestServer {
     server: Server,
@@ -98,15 +97,6 @@ pub fn free_port() -> u16 {
 /// The `server.N` lines of three members.
 pub fn three_members() -> String {
     (1..=3).map(|id| format!("server.{id}=127.0.0.1:{}:{}\n", free_port(), free_port())).collect()
-}
-
-/// Polls until `check` is true.
-pub fn eventually(what: &str, mut check: impl FnMut() -> bool) {
-    let end = Instant::now() + TIMEOUT;
-    while !check() {
-        assert!(Instant::now() < end, "timed out waiting for: {what}");
-        std::thread::sleep(Duration::from_millis(10));
-    }
 }
 
 /// Whether the peer has closed or reset the connection.

@@ -114,7 +114,7 @@ fn a_server_that_lost_its_snapshots_and_logs_is_refused() {
 
 #[test]
 fn the_metrics_file_shows_how_far_the_archive_is_complete() {
-    let (scratch, _server) = gate::single("backup-metrics", "");
+    let (scratch, _server) = single("backup-metrics", "");
     let (config, archive, file) = (scratch.0.join("zoo.cfg"), scratch.0.join("archive"), scratch.0.join("lag.prom"));
     let metric = |name: &str| -> f64 {
         let (text, series) = (fs::read_to_string(&file).unwrap(), format!("{name}{{archive={archive:?}}} "));

@@ -72,7 +72,7 @@ fn kill_at_random(config: &Path, client: Client) {
         if round % 2 == 1 {
             follower.wait_for(0);
         }
-        std::thread::sleep(Duration::from_micros(random.next() % 150_000));
+        std::thread::sleep(Duration::from_micros(random.draw() % 150_000));
         assert_eq!(follower.child.try_wait().unwrap(), None, "round {round}");
         follower.child.kill().unwrap();
         follower.child.wait().unwrap();
@@ -192,7 +192,7 @@ fn long_steps_report_progress_on_stderr() {
     let waiting =
         Follower { child: command_line.stderr(fs::File::create(&reports).unwrap()).spawn().unwrap(), reports };
 
-    let (scratch, server) = gate::single("backup-progress", "");
+    let (scratch, server) = single("backup-progress", "");
     for path in ["/a", "/b"] {
         server.client().create(path, vec![b'x'; 900_000], Persistent).unwrap();
     }

@@ -1,7 +1,6 @@
 //! Server processes on free ports, in a directory that is removed when the test ends.
 #![allow(dead_code)]
 
-pub mod gate;
 pub mod picture;
 pub mod shell;
 pub mod window;
@@ -9,11 +8,11 @@ pub mod window;
 use oxkeeper_client::blocking::{Client, Options};
 use oxkeeper_launcher::{self as launcher, Process, Signal, base_config};
 use std::collections::BTreeMap;
-use std::io::{Read, Write};
-use std::net::TcpStream;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
-use std::time::{Duration, Instant};
+use std::time::Duration;
+
+pub use oxkeeper_launcher::{Proxy, Random, ask, eventually};
 
 pub const PATIENCE: Duration = launcher::TIMEOUT;
 
@@ -41,25 +40,6 @@ pub fn free_base(offsets: &[u16]) -> u16 {
     launcher::free_base(offsets).unwrap()
 }
 
-pub fn eventually(what: &str, mut check: impl FnMut() -> bool) {
-    let end = Instant::now() + PATIENCE;
-    while !check() {
-        assert!(Instant::now() < end, "never: {what}");
-        std::thread::sleep(Duration::from_millis(10));
-    }
-}
-
-/// The response to a four-letter word; empty if the server is unreachable.
-pub fn ask(port: u16, word: &str) -> String {
-    let mut text = String::new();
-    if let Ok(mut socket) = TcpStream::connect(("127.0.0.1", port)) {
-        socket.set_read_timeout(Some(PATIENCE)).unwrap();
-        // The server may exit at any moment.
-        let _ = socket.write_all(word.as_bytes()).and_then(|()| socket.read_to_string(&mut text));
-    }
-    text
-}
-
 pub fn wait(child: &mut Child) -> ExitStatus {
     launcher::wait(child).unwrap()
 }
@@ -72,19 +52,6 @@ fn status(child: &Child, name: &str) -> u64 {
     let text = std::fs::read_to_string(format!("/proc/{}/status", child.id())).unwrap();
     let line = text.lines().find_map(|line| line.strip_prefix(name)).unwrap();
     line.split_whitespace().next().unwrap().parse().unwrap()
-}
-
-/// A seeded random number generator.
-pub struct Random(pub u64);
-
-impl Random {
-    pub fn next(&mut self) -> u64 {
-        self.0 = self.0.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
-        self.0 >> 24
-    }
-    pub fn bytes(&mut self, length: usize) -> Vec<u8> {
-        (0..length).map(|_| self.next() as u8).collect()
-    }
 }
 
 /// `oxkeeper server` with these arguments, its log on a pipe.
@@ -165,6 +132,13 @@ impl Single {
         assert_eq!(status.code(), Some(0), "{said:?}");
         said
     }
+}
+
+/// A standalone server with all four-letter words enabled.
+pub fn single(name: &str, lines: &str) -> (Scratch, Single) {
+    let scratch = Scratch::new(name);
+    let server = Single::start(&scratch.config(&format!("4lw.commands.whitelist=*\n{lines}")));
+    (scratch, server)
 }
 
 /// Servers 1, 2 and 3.

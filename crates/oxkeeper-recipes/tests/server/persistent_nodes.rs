@@ -1,8 +1,7 @@
 //! Persistent nodes, group membership and service discovery against a real server, through deletions, outages and
 //! session expiry.
 
-use crate::processes::gate::*;
-use crate::processes::*;
+use crate::common::*;
 use oxkeeper_client::{Client, ClientError, CreateMode, ErrorCode, SessionState};
 use oxkeeper_recipes::{
     CacheState, DiscoveryError, GroupMember, NodeState, NodeStates, PersistentNode, PersistentTtlNode,
@@ -11,23 +10,10 @@ use oxkeeper_recipes::{
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-async fn direct(server: &Single) -> Client {
-    connect(&format!("127.0.0.1:{}", server.port)).await
-}
-
 /// A four-second session: it expires soon, but not merely because the machine is slow.
 async fn short_lived(address: &str) -> Client {
-    let builder = Client::builder().session_timeout(Duration::from_secs(4)).request_timeout(PATIENCE);
+    let builder = Client::builder().session_timeout(Duration::from_secs(4)).request_timeout(TIMEOUT);
     builder.connect(address).await.unwrap()
-}
-
-async fn in_time(what: &str, mut check: impl AsyncFnMut() -> bool) {
-    soon(what, async {
-        while !check().await {
-            tokio::time::sleep(Duration::from_millis(5)).await;
-        }
-    })
-    .await;
 }
 
 async fn comes(states: &mut NodeStates, due: &NodeState) {
@@ -40,7 +26,7 @@ async fn data(client: &Client, path: &str) -> Option<Vec<u8>> {
 
 #[tokio::test]
 async fn a_persistent_node_is_recreated_until_it_is_closed() {
-    let (_scratch, server) = single("kept-back", "");
+    let server = start("");
     let (client, other) = (direct(&server).await, direct(&server).await);
     other.create("/app", "", CreateMode::Persistent).await.unwrap();
     let app = client.at("/app").unwrap();
@@ -52,7 +38,7 @@ async fn a_persistent_node_is_recreated_until_it_is_closed() {
         soon("write", node.set_data(&due)).await.unwrap();
         assert_eq!(data(&other, full).await, Some(due.clone()));
         other.delete(full, -1).await.unwrap();
-        in_time("coming back", async || data(&other, full).await == Some(due.clone())).await;
+        eventually("coming back", async || data(&other, full).await == Some(due.clone())).await;
     }
     assert_eq!(other.exists(full).await.unwrap().unwrap().ephemeral_owner, client.session().0);
 
@@ -65,25 +51,25 @@ async fn a_persistent_node_is_recreated_until_it_is_closed() {
     let node = PersistentNode::start(&app, "/other", "", CreateMode::Persistent);
     soon("creation", node.created()).await.unwrap();
     drop(node);
-    in_time("deletion", async || other.exists("/app/other").await.unwrap().is_none()).await;
+    eventually("deletion", async || other.exists("/app/other").await.unwrap().is_none()).await;
 }
 
 #[tokio::test]
 async fn a_persistent_node_keeps_its_number_and_is_not_duplicated_by_lost_responses() {
-    let (_scratch, server) = single("kept-number", "tickTime=200");
-    let gate = Gate::to(server.port);
-    let (client, other) = (short_lived(&gate.address()).await, direct(&server).await);
+    let server = start("tickTime=200");
+    let proxy = Proxy::to(port(&server));
+    let (client, other) = (short_lived(&proxy.address()).await, direct(&server).await);
     for mode in [CreateMode::EphemeralSequential, CreateMode::PersistentSequential] {
         for _ in 0..10 {
             let node = PersistentNode::start_protected(&client, "/line/n-", "x", mode);
             tokio::task::yield_now().await;
-            gate.cut();
-            gate.mend();
+            proxy.cut();
+            proxy.restore();
             let path = soon("creation", node.created()).await.unwrap();
             assert!(path.starts_with("/line/_c_") && path.contains("-n-00000"), "{path}");
             other.delete(&path, -1).await.unwrap();
-            in_time("coming back", async || other.exists(&path).await.unwrap().is_some()).await;
-            in_time("one alone", async || other.children("/line").await.unwrap().0.len() == 1).await;
+            eventually("coming back", async || other.exists(&path).await.unwrap().is_some()).await;
+            eventually("one alone", async || other.children("/line").await.unwrap().0.len() == 1).await;
             soon("deletion", node.close()).await.unwrap();
         }
     }
@@ -91,60 +77,60 @@ async fn a_persistent_node_keeps_its_number_and_is_not_duplicated_by_lost_respon
 
 #[tokio::test]
 async fn an_unacknowledged_create_is_adopted_and_a_late_duplicate_deleted() {
-    let (_scratch, server) = single("kept-lost", "tickTime=200");
-    let gate = Gate::to(server.port);
-    let (client, other) = (short_lived(&gate.address()).await, direct(&server).await);
+    let server = start("tickTime=200");
+    let proxy = Proxy::to(port(&server));
+    let (client, other) = (short_lived(&proxy.address()).await, direct(&server).await);
     other.create("/line", "", CreateMode::Persistent).await.unwrap();
     let line = async || other.children("/line").await.unwrap().0;
-    gate.mute();
+    proxy.mute();
     let node = PersistentNode::start_protected(&client, "/line/n-", "x", CreateMode::EphemeralSequential);
-    in_time("creation", async || line().await.len() == 1).await;
+    eventually("creation", async || line().await.len() == 1).await;
     let due = format!("/line/{}", line().await[0]);
-    gate.cut();
-    gate.mend();
+    proxy.cut();
+    proxy.restore();
     assert_eq!(soon("creation", node.created()).await.unwrap(), due);
     // Simulates a second create that the server received on the lost connection.
     let name = due.strip_suffix("0000000000").unwrap();
     let late = client.create(name, "x", CreateMode::EphemeralSequential).await.unwrap().0;
-    in_time("removal of the late one", async || other.exists(&late).await.unwrap().is_none()).await;
+    eventually("removal of the late one", async || other.exists(&late).await.unwrap().is_none()).await;
     assert_eq!(node.state(), NodeState::There);
     // A create that is abandoned before its response leaves no node either.
-    gate.mute();
+    proxy.mute();
     let unwanted = PersistentNode::start_protected(&client, "/line/m-", "x", CreateMode::PersistentSequential);
-    in_time("creation", async || line().await.len() == 2).await;
+    eventually("creation", async || line().await.len() == 2).await;
     drop(unwanted);
-    gate.cut();
-    gate.mend();
-    in_time("removal of the unwanted one", async || line().await.len() == 1).await;
+    proxy.cut();
+    proxy.restore();
+    eventually("removal of the unwanted one", async || line().await.len() == 1).await;
     assert_eq!(format!("/line/{}", line().await[0]), due);
 }
 
 #[tokio::test]
 async fn an_outage_is_reported_and_a_deleted_node_recreated() {
-    let (_scratch, server) = single("kept-outage", "");
-    let gate = Gate::to(server.port);
-    let (client, other) = (connect(&gate.address()).await, direct(&server).await);
+    let server = start("");
+    let proxy = Proxy::to(port(&server));
+    let (client, other) = (connect(&proxy.address()).await, direct(&server).await);
     let node = PersistentNode::start(&client, "/node", "1", CreateMode::Ephemeral);
     let mut states = node.states();
     comes(&mut states, &NodeState::There).await;
     let before = other.exists("/node").await.unwrap().unwrap().czxid;
-    gate.cut();
+    proxy.cut();
     comes(&mut states, &NodeState::MayBeGone).await;
     other.delete("/node", -1).await.unwrap();
     let setting = tokio::spawn(async move {
         node.set_data("2").await.unwrap();
         node
     });
-    gate.mend();
+    proxy.restore();
     comes(&mut states, &NodeState::There).await;
     let node = soon("write", setting).await.unwrap();
     assert_eq!(data(&other, "/node").await.unwrap(), b"2");
     assert!(before < other.exists("/node").await.unwrap().unwrap().czxid);
     // Another client's data stays until the next reconnect, which rewrites the node.
     other.set("/node", "theirs", -1).await.unwrap();
-    gate.cut();
+    proxy.cut();
     comes(&mut states, &NodeState::MayBeGone).await;
-    gate.mend();
+    proxy.restore();
     comes(&mut states, &NodeState::There).await;
     assert_eq!(data(&other, "/node").await.unwrap(), b"2");
     drop(node);
@@ -152,9 +138,9 @@ async fn an_outage_is_reported_and_a_deleted_node_recreated() {
 
 #[tokio::test]
 async fn a_persistent_node_ends_with_its_session_and_its_successor_waits() {
-    let (_scratch, server) = single("kept-end", "tickTime=200");
-    let gate = Gate::to(server.port);
-    let (client, other) = (short_lived(&gate.address()).await, direct(&server).await);
+    let server = start("tickTime=200");
+    let proxy = Proxy::to(port(&server));
+    let (client, other) = (short_lived(&proxy.address()).await, direct(&server).await);
     let lasting = PersistentNode::start(&client, "/lasting", "", CreateMode::Persistent);
     soon("creation", lasting.created()).await.unwrap();
     let old = PersistentNode::start(&client, "/node", "old", CreateMode::Ephemeral);
@@ -165,11 +151,11 @@ async fn a_persistent_node_ends_with_its_session_and_its_successor_waits() {
     let mut new_states = new.states();
     comes(&mut new_states, &NodeState::OfAnother).await;
     assert_eq!(data(&other, "/node").await.unwrap(), b"new");
-    gate.cut();
+    proxy.cut();
     comes(&mut states, &NodeState::MayBeGone).await;
     comes(&mut new_states, &NodeState::There).await;
     assert_eq!(other.exists("/node").await.unwrap().unwrap().ephemeral_owner, other.session().0);
-    gate.mend();
+    proxy.restore();
     let mut last = None;
     while let Some(state) = soon("end", states.next()).await {
         last = Some(state);
@@ -185,7 +171,7 @@ async fn a_persistent_node_ends_with_its_session_and_its_successor_waits() {
 
 #[tokio::test]
 async fn a_refused_request_ends_a_persistent_node() {
-    let (_scratch, server) = single("kept-refused", "");
+    let server = start("");
     let client = direct(&server).await;
     client.create("/e", "", CreateMode::Ephemeral).await.unwrap();
     let node = PersistentNode::start(&client, "/e/below", "", CreateMode::Ephemeral);
@@ -198,12 +184,12 @@ async fn a_refused_request_ends_a_persistent_node() {
 
 #[tokio::test]
 async fn a_ttl_node_is_refreshed_and_expires_after_its_owner() {
-    let (_scratch, server) = single("kept-ttl", "extendedTypesEnabled=true\nznode.container.checkIntervalMs=50");
+    let server = start("extendedTypesEnabled=true\nznode.container.checkIntervalMs=50");
     let (client, other) = (direct(&server).await, direct(&server).await);
     let node = PersistentTtlNode::start(&client, "/jobs/nightly", "1", Duration::from_millis(800));
     assert_eq!(soon("creation", node.created()).await.unwrap(), "/jobs/nightly");
     let mut touches = BTreeMap::new();
-    in_time("five touches", async || {
+    eventually("five touches", async || {
         if let Some(stat) = other.exists("/jobs/nightly/touch").await.unwrap() {
             touches.insert(stat.mzxid, ());
         }
@@ -214,12 +200,12 @@ async fn a_ttl_node_is_refreshed_and_expires_after_its_owner() {
     soon("write", node.set_data("2")).await.unwrap();
     drop(node);
     assert_eq!(data(&other, "/jobs/nightly").await.unwrap(), b"2", "it is not deleted at once");
-    in_time("the end", async || other.exists("/jobs/nightly").await.unwrap().is_none()).await;
+    eventually("the end", async || other.exists("/jobs/nightly").await.unwrap().is_none()).await;
 }
 
 #[tokio::test]
 async fn group_members_see_joins_updates_and_leaves() {
-    let (_scratch, server) = single("kept-group", "");
+    let server = start("");
     let clients = [direct(&server).await, direct(&server).await, direct(&server).await];
     let mut members = Vec::new();
     for (n, client) in clients.iter().enumerate() {
@@ -234,16 +220,16 @@ async fn group_members_see_joins_updates_and_leaves() {
     };
     let all = group(&[("host-0", "0"), ("host-1", "1"), ("host-2", "2")]);
     for member in &members {
-        in_time("the same view", async || member.members() == all).await;
+        eventually("the same view", async || member.members() == all).await;
     }
     soon("write", members[0].set_data("zero")).await.unwrap();
     soon("leaving", members.remove(2).leave()).await.unwrap();
     let left = group(&[("host-0", "zero"), ("host-1", "1")]);
     for member in &members {
-        in_time("the same view", async || member.members() == left).await;
+        eventually("the same view", async || member.members() == left).await;
     }
     clients[1].close().await.unwrap();
-    in_time("one is left", async || members[0].members().len() == 1).await;
+    eventually("one is left", async || members[0].members().len() == 1).await;
     assert!(matches!(members[1].state(), NodeState::Ended(ClientError::Closed)), "{:?}", members[1].state());
     let by_address = GroupMember::start(&clients[0], "/others", "a");
     soon("membership", by_address.ready()).await.unwrap();
@@ -263,7 +249,7 @@ fn ids(provider: &ServiceProvider<Payload>) -> Vec<String> {
 
 #[tokio::test]
 async fn services_are_registered_found_updated_and_unregistered() {
-    let (_scratch, server) = single("kept-services", "");
+    let server = start("");
     let (client, other) = (direct(&server).await, direct(&server).await);
     let discovery = ServiceDiscovery::<Payload>::new(&client, "/services").payload_class("java.util.HashMap");
     let elsewhere = ServiceDiscovery::<Payload>::new(&other, "/services").payload_class("java.util.HashMap");
@@ -307,19 +293,19 @@ async fn services_are_registered_found_updated_and_unregistered() {
     for registration in registrations {
         registration.unregister().await.unwrap();
     }
-    in_time("nobody is left", async || other.children("/services/web").await.unwrap().0 == ["notes"]).await;
+    eventually("nobody is left", async || other.children("/services/web").await.unwrap().0 == ["notes"]).await;
     let mut kept = web("stays", ServiceType::Static);
     kept.enabled = false;
     drop(discovery.register(kept).await.unwrap());
     drop(discovery.register(web("goes", ServiceType::Dynamic)).await.unwrap());
-    in_time("the dynamic one goes", async || elsewhere.instances("web").await.unwrap().instances.len() == 1).await;
+    eventually("the dynamic one goes", async || elsewhere.instances("web").await.unwrap().instances.len() == 1).await;
 }
 
 #[tokio::test]
 async fn a_provider_selects_live_instances_through_outages() {
-    let (_scratch, server) = single("kept-provider", "");
-    let gate = Gate::to(server.port);
-    let (client, other) = (connect(&gate.address()).await, direct(&server).await);
+    let server = start("");
+    let proxy = Proxy::to(port(&server));
+    let (client, other) = (connect(&proxy.address()).await, direct(&server).await);
     let discovery = ServiceDiscovery::<Payload>::new(&other, "/services").writing_enabled();
     let found = ServiceDiscovery::<Payload>::new(&client, "/services");
     let provider = |strategy| found.provider("web", strategy).down_after(2, Duration::from_secs(3600));
@@ -335,13 +321,13 @@ async fn a_provider_selects_live_instances_through_outages() {
     discovery.register(disabled).await.unwrap();
     other.create("/services/web/notes", "no instance", CreateMode::Persistent).await.unwrap();
     for provider in [&turns, &sticky, &random] {
-        in_time("all of them", async || ids(provider) == ["a", "b", "c"] && provider.unreadable().len() == 1).await;
+        eventually("all of them", async || ids(provider) == ["a", "b", "c"] && provider.unreadable().len() == 1).await;
     }
     let given: Vec<_> = (0..7).map(|_| turns.instance().unwrap().id.clone()).collect();
     assert_eq!(given, ["a", "b", "c", "a", "b", "c", "a"]);
     let stuck = sticky.instance().unwrap();
     assert!((0..20).all(|_| sticky.instance().unwrap().id == stuck.id));
-    in_time("each at some time", async || random.instance().unwrap().id == "c").await;
+    eventually("each at some time", async || random.instance().unwrap().id == "c").await;
 
     turns.note_error(&turns.instances()[0]);
     assert_eq!(ids(&turns), ["a", "b", "c"], "one error is not enough");
@@ -350,15 +336,15 @@ async fn a_provider_selects_live_instances_through_outages() {
     let brief = found.provider("web", Strategy::Random).down_after(1, Duration::from_millis(1));
     soon("fill", brief.ready()).await.unwrap();
     brief.note_error(&brief.instances()[0]);
-    in_time("up again", async || ids(&brief) == ["a", "b", "c"]).await;
+    eventually("up again", async || ids(&brief) == ["a", "b", "c"]).await;
 
-    gate.cut();
-    in_time("knowing of it", async || turns.state() == CacheState::MayBeStale).await;
+    proxy.cut();
+    eventually("knowing of it", async || turns.state() == CacheState::MayBeStale).await;
     registrations.remove(2).unregister().await.unwrap();
     assert_eq!(ids(&turns), ["b", "c"], "what was known last");
-    gate.mend();
-    in_time("one less", async || ids(&turns) == ["b"] && turns.state() == CacheState::Whole).await;
-    in_time("another to stick to", async || {
+    proxy.restore();
+    eventually("one less", async || ids(&turns) == ["b"] && turns.state() == CacheState::Whole).await;
+    eventually("another to stick to", async || {
         let id = &sticky.instance().unwrap().id;
         *id != "c" && (stuck.id == "c" || *id == stuck.id)
     })

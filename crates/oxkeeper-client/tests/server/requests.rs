@@ -1,7 +1,6 @@
 //! The async client against a real server: request order, chroot views, watches and streams, also across outages.
 
-use crate::processes::gate::*;
-use crate::processes::*;
+use crate::common::*;
 use oxkeeper_client::{
     Acl, Client, ClientError, Connecting, Connection, CreateMode, ErrorCode, Event, EventType, Id, NodeOptions, Perms,
     ReadAnswer, SessionState, Tcp, Transport, WatchEvent, WatchKind, Watched, call,
@@ -19,8 +18,8 @@ async fn event(stream: &mut oxkeeper_client::WatchStream) -> (EventType, String)
 
 #[tokio::test]
 async fn requests_are_queued_when_called() {
-    let (_scratch, server) = single("client-order", "");
-    let client = connect(&format!("127.0.0.1:{}", server.port)).await;
+    let server = start("");
+    let client = direct(&server).await;
     client.create("/a", "", CreateMode::Persistent).await.unwrap();
     let sets: Vec<_> = (0..100).map(|i| client.set("/a", i.to_string(), -1)).collect();
     let mut versions = Vec::new();
@@ -49,9 +48,9 @@ impl Transport for KeepsBack {
 
 #[tokio::test]
 async fn a_buffering_transport_is_flushed() {
-    let (_scratch, server) = single("client-flush", "");
-    let builder = Client::builder().connect_timeout(PATIENCE).transport(KeepsBack);
-    let client = soon("session", builder.connect(&format!("127.0.0.1:{}", server.port))).await.unwrap();
+    let server = start("");
+    let builder = Client::builder().connect_timeout(TIMEOUT).transport(KeepsBack);
+    let client = soon("session", builder.connect(&server.connect_string())).await.unwrap();
     let data = vec![b'x'; 100_000];
     soon("creation", client.create("/a", &data, CreateMode::Persistent)).await.unwrap();
     client.close().await.unwrap();
@@ -59,8 +58,8 @@ async fn a_buffering_transport_is_flushed() {
 
 #[tokio::test]
 async fn views_have_their_own_root_on_the_same_session() {
-    let (_scratch, server) = single("client-views", "");
-    let root = connect(&format!("127.0.0.1:{}", server.port)).await;
+    let server = start("");
+    let root = direct(&server).await;
     root.create("/app", "", CreateMode::Persistent).await.unwrap();
     root.create("/apple", "", CreateMode::Persistent).await.unwrap();
     let app = root.at("/app").unwrap();
@@ -80,8 +79,8 @@ async fn views_have_their_own_root_on_the_same_session() {
 
 #[tokio::test]
 async fn transactions_and_reads_of_several_nodes() {
-    let (_scratch, server) = single("client-multi", "");
-    let client = connect(&format!("127.0.0.1:{}", server.port)).await;
+    let server = start("");
+    let client = direct(&server).await;
     client.create("/a", "1", CreateMode::Persistent).await.unwrap();
     let refused = client.transaction().create("/b", "", CreateMode::Persistent).check("/a", 7).set("/a", "2", -1);
     let error = refused.commit().await.unwrap_err();
@@ -100,8 +99,8 @@ async fn transactions_and_reads_of_several_nodes() {
 
 #[tokio::test]
 async fn streams_deliver_their_events_and_the_last_removes_the_watch() {
-    let (_scratch, server) = single("client-streams", "");
-    let client = connect(&format!("127.0.0.1:{}", server.port)).await;
+    let server = start("");
+    let client = direct(&server).await;
     let mut node = client.watch("/a").await.unwrap();
     let mut twin = client.watch("/a").children().await.unwrap();
     let mut all = client.watch("/").recursive().await.unwrap();
@@ -122,7 +121,7 @@ async fn streams_deliver_their_events_and_the_last_removes_the_watch() {
         assert_eq!(event(&mut all).await, due);
     }
     assert_eq!(soon("event", once).await.unwrap().kind, NodeCreated);
-    let watches = || ask(server.port, "wchs");
+    let watches = || ask(port(&server), "wchs");
     drop(node);
     drop(all);
     client.sync("/").await.unwrap();
@@ -134,27 +133,27 @@ async fn streams_deliver_their_events_and_the_last_removes_the_watch() {
 
 #[tokio::test]
 async fn a_stream_reports_a_gap_only_if_events_may_be_missing() {
-    let (_scratch, server) = single("client-gap", "");
-    let gate = Gate::to(server.port);
-    let client = connect(&gate.address()).await;
-    let other = connect(&format!("127.0.0.1:{}", server.port)).await;
+    let server = start("");
+    let proxy = Proxy::to(port(&server));
+    let client = connect(&proxy.address()).await;
+    let other = direct(&server).await;
     other.create("/a", "", CreateMode::Persistent).await.unwrap();
     let mut changes = client.watch("/").recursive().await.unwrap();
     client.sync("/").await.unwrap();
     // No change during the outage, so no gap.
-    gate.cut();
+    proxy.cut();
     let mut states = client.state();
     until(&mut states, SessionState::Disconnected).await;
-    gate.mend();
+    proxy.restore();
     // Waits until the watches are restored, because an earlier change would cause a gap.
     soon("connection", client.sync("/")).await.unwrap();
     other.set("/a", "1", -1).await.unwrap();
     assert_eq!(event(&mut changes).await, (EventType::NodeDataChanged, "/a".into()));
     // One change during the outage.
-    gate.cut();
+    proxy.cut();
     until(&mut states, SessionState::Disconnected).await;
     other.set("/a", "2", -1).await.unwrap();
-    gate.mend();
+    proxy.restore();
     assert_eq!(soon("gap", changes.next()).await, Some(Watched::Gap));
     other.set("/a", "3", -1).await.unwrap();
     assert_eq!(event(&mut changes).await, (EventType::NodeDataChanged, "/a".into()));
@@ -175,10 +174,10 @@ async fn event_or_gap(stream: &mut oxkeeper_client::WatchStream, kind: EventType
 
 #[tokio::test]
 async fn streams_without_persistent_watches_report_every_gap() {
-    let (_scratch, server) = single("client-older", "");
-    let gate = Gate::to_older(server.port);
-    let client = connect(&gate.address()).await;
-    let other = connect(&format!("127.0.0.1:{}", server.port)).await;
+    let server = start("");
+    let proxy = Proxy::to_older(port(&server));
+    let client = connect(&proxy.address()).await;
+    let other = direct(&server).await;
     other.create("/r", "", CreateMode::Persistent).await.unwrap();
     other.create("/r/x", "", CreateMode::Persistent).await.unwrap();
     let mut node = client.watch("/n").await.unwrap();
@@ -199,13 +198,13 @@ async fn streams_without_persistent_watches_report_every_gap() {
     other.create("/n", "", CreateMode::Persistent).await.unwrap();
     assert_eq!(event(&mut node).await, (NodeCreated, "/n".into()));
     // Two changes during the outage: one event, and a gap for the other.
-    gate.cut();
+    proxy.cut();
     let mut states = client.state();
     until(&mut states, SessionState::Disconnected).await;
     for data in ["1", "2"] {
         other.set("/n", data, -1).await.unwrap();
     }
-    gate.mend();
+    proxy.restore();
     assert_eq!(event(&mut node).await, (NodeDataChanged, "/n".into()));
     assert_eq!(soon("gap", node.next()).await, Some(Watched::Gap));
     // Dropping the last stream and clone closes the session.
@@ -217,21 +216,21 @@ async fn streams_without_persistent_watches_report_every_gap() {
 
 #[tokio::test]
 async fn the_end_of_a_session_is_a_state_an_error_and_the_end_of_streams() {
-    let (_scratch, server) = single("client-expiry", "tickTime=200");
-    let gate = Gate::to(server.port);
-    let builder = Client::builder().session_timeout(Duration::from_secs(1)).request_timeout(PATIENCE);
-    let client = builder.connect(&gate.address()).await.unwrap();
+    let server = start("tickTime=200");
+    let proxy = Proxy::to(port(&server));
+    let builder = Client::builder().session_timeout(Duration::from_secs(1)).request_timeout(TIMEOUT);
+    let client = builder.connect(&proxy.address()).await.unwrap();
     client.create("/e", "", CreateMode::Ephemeral).await.unwrap();
     let mut changes = client.watch("/e").await.unwrap();
     let (_, once) = client.get_and_watch("/e").await.unwrap();
     let mut states = client.state();
-    let other = connect(&format!("127.0.0.1:{}", server.port)).await;
+    let other = direct(&server).await;
     let (_, gone) = other.exists_and_watch("/e").await.unwrap();
-    gate.cut();
+    proxy.cut();
     let lived_until = client.lives_until().unwrap();
     assert_eq!(soon("event", gone).await.unwrap().kind, EventType::NodeDeleted);
     assert!(lived_until <= Instant::now(), "the client must know of the end before others do");
-    gate.mend();
+    proxy.restore();
     let mut seen = Vec::new();
     while let Some(state) = soon("state", states.next()).await {
         seen.push(state);
@@ -248,8 +247,8 @@ async fn the_end_of_a_session_is_a_state_an_error_and_the_end_of_streams() {
 
 #[tokio::test]
 async fn invalid_requests_fail_before_they_are_sent() {
-    let (_scratch, server) = single("client-refused", "");
-    let client = connect(&format!("127.0.0.1:{}", server.port)).await;
+    let server = start("");
+    let client = direct(&server).await;
     for wrong in ["", "a", "/a/", "/a//b", "/a/../b"] {
         let error = client.get(wrong).await.unwrap_err();
         assert!(matches!(error, ClientError::Path { .. }) && !error.may_have_happened(), "{wrong}: {error}");
@@ -264,8 +263,8 @@ async fn invalid_requests_fail_before_they_are_sent() {
 
 #[tokio::test]
 async fn events_arrive_in_order_and_before_later_responses() {
-    let (_scratch, server) = single("client-events", "");
-    let client = connect(&format!("127.0.0.1:{}", server.port)).await;
+    let server = start("");
+    let client = direct(&server).await;
     client.create("/app", "", CreateMode::Persistent).await.unwrap();
     let app = client.at("/app").unwrap();
     let mut events = app.events();
@@ -285,30 +284,30 @@ async fn events_arrive_in_order_and_before_later_responses() {
 
 #[tokio::test]
 async fn a_fail_fast_client_does_not_wait_for_unreachable_servers() {
-    let (_scratch, server) = single("client-impatient", "");
-    let gate = Gate::to(server.port);
-    let hosts = format!("127.0.0.1:{}", gate.port()).parse().unwrap();
+    let server = start("");
+    let proxy = Proxy::to(port(&server));
+    let hosts = format!("127.0.0.1:{}", proxy.port()).parse().unwrap();
     let client = Client::builder().impatient().start(&hosts).unwrap();
     client.create("/a", "", CreateMode::Ephemeral).await.unwrap();
-    gate.cut();
+    proxy.cut();
     let lost =
         |error: &ClientError| matches!(error, ClientError::Unreachable { .. } | ClientError::ConnectionLost { .. });
     let error = soon("refusal", client.get("/a")).await.unwrap_err();
     assert!(lost(&error), "{error}");
-    gate.mend();
+    proxy.restore();
     soon("connection", client.connected()).await.unwrap();
     client.get("/a").await.unwrap();
     // The session and its nodes stay on the server.
     client.abandon();
     assert_eq!(client.current_state(), SessionState::Closed);
-    let other = connect(&format!("127.0.0.1:{}", server.port)).await;
+    let other = direct(&server).await;
     assert!(other.exists("/a").await.unwrap().is_some());
 }
 
 #[tokio::test]
 async fn recursive_delete_removes_leaves_first_and_ignores_missing_nodes() {
-    let (_scratch, server) = single("client-delete-all", "");
-    let root = connect(&format!("127.0.0.1:{}", server.port)).await;
+    let server = start("");
+    let root = direct(&server).await;
     root.create("/app", "", CreateMode::Persistent).await.unwrap();
     root.create("/apple", "", CreateMode::Persistent).await.unwrap();
     let app = root.at("/app").unwrap();
@@ -329,51 +328,41 @@ async fn recursive_delete_removes_leaves_first_and_ignores_missing_nodes() {
 
 #[tokio::test]
 async fn the_client_leaves_a_silent_or_malformed_server() {
-    let (_scratch, server) = single("client-nonsense", "");
+    let server = start("");
     let babbler = TcpListener::bind("127.0.0.1:0").unwrap();
     let silent = TcpListener::bind("127.0.0.1:0").unwrap();
-    let port = |listener: &TcpListener| listener.local_addr().unwrap().port();
-    let servers = format!("127.0.0.1:{},127.0.0.1:{},127.0.0.1:{}", port(&babbler), port(&silent), server.port);
+    let proxy = Proxy::to(port(&server));
+    let servers = format!("{},{},{}", babbler.local_addr().unwrap(), silent.local_addr().unwrap(), proxy.address());
     std::thread::spawn(move || {
         for stream in babbler.incoming() {
             // The client may be gone already.
             let _ = stream.unwrap().write_all(b"HTTP/1.1 400 Bad Request\r\n\r\n");
         }
     });
-    let builder = Client::builder().in_order().session_timeout(Duration::from_secs(4)).connect_timeout(PATIENCE);
+    let builder = Client::builder().in_order().session_timeout(Duration::from_secs(4)).connect_timeout(TIMEOUT);
     let client = builder.connect(&servers).await.unwrap();
     client.create("/a", "", CreateMode::Persistent).await.unwrap();
-    // A request times out while the server is frozen.
-    signal(&server.child, 19);
-    eventually("the server stands still", || {
-        let stat = std::fs::read_to_string(format!("/proc/{}/stat", server.child.id())).unwrap();
-        stat.rsplit_once(") ").unwrap().1.starts_with('T')
-    });
+    proxy.mute();
     let error = client.get("/a").timeout(Duration::from_millis(50)).await.unwrap_err();
-    signal(&server.child, 18);
+    proxy.cut();
+    proxy.restore();
     assert!(matches!(error, ClientError::Timeout { sent: true, .. }), "{error}");
-    soon("answer", client.get("/a")).await.unwrap();
+    soon("response", oxkeeper_client::retry(|| client.get("/a"))).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_hundred_thousand_watches_survive_a_restart_of_the_server() {
-    let scratch = Scratch::new("client-watches");
-    let port = free_ports(1)[0];
-    let config = scratch.config("4lw.commands.whitelist=*");
-    let text = std::fs::read_to_string(&config).unwrap().replace("clientPort=0", &format!("clientPort={port}"));
-    std::fs::write(&config, text).unwrap();
-    let server = Single::start(&config);
-    let client = connect(&format!("127.0.0.1:{port}")).await;
+    let mut server = start("");
+    let client = direct(&server).await;
     let paths: Vec<String> = (0..100_000).map(|i| format!("/watched/by/one/client/{i:06}")).collect();
     let asked: Vec<_> = paths.iter().map(|path| client.exists_and_watch(path)).collect();
     let mut watches = Vec::new();
     for watch in asked {
         watches.push(watch.await.unwrap().1);
     }
-    server.stop();
-    let server = Single::start(&config);
-    let other = connect(&format!("127.0.0.1:{port}")).await;
-    eventually("all watches at the new process", || ask(server.port, "wchs").contains("Total watches:100000"));
+    server.restart().unwrap();
+    let other = direct(&server).await;
+    watches_are(&server, 100_000).await;
     for path in ["/watched", "/watched/by", "/watched/by/one", "/watched/by/one/client", &paths[99_999]] {
         other.create(path, "", CreateMode::Persistent).await.unwrap();
     }
@@ -383,10 +372,36 @@ async fn a_hundred_thousand_watches_survive_a_restart_of_the_server() {
 
 #[tokio::test]
 async fn a_multi_read_cannot_multiply_one_large_node() {
-    let (_scratch, server) = single("client-multi-read", "");
-    let client = connect(&format!("127.0.0.1:{}", server.port)).await;
+    let server = start("");
+    let client = direct(&server).await;
     client.create("/large", vec![0; 1_000_000], CreateMode::Persistent).await.unwrap();
     let read = |times| (0..times).fold(client.multi_read(), |reads, _| reads.get("/large")).fetch();
     assert!(read(6).await.is_err_and(|error| error.is(ErrorCode::MarshallingError)));
     assert_eq!(read(5).await.unwrap().len(), 5);
+}
+
+#[tokio::test]
+async fn a_client_can_drop_its_watches_with_the_connection() {
+    let server = start("");
+    for proxy in [Proxy::to(port(&server)), Proxy::to_older(port(&server))] {
+        let client = Client::builder().restore_watches(false).connect(&proxy.address()).await.unwrap();
+        let mut stream = client.watch("/").await.unwrap();
+        let (_, mut once) = client.exists_and_watch("/").await.unwrap();
+        let (session, mut states) = (client.session(), client.state());
+        proxy.cut();
+        until(&mut states, SessionState::Disconnected).await;
+        assert_eq!(soon("error", &mut once).await, Err(ClientError::WatchLost { path: "/".into() }));
+        assert_eq!(soon("end of the stream", stream.next()).await, None);
+        proxy.restore();
+        client.sync("/").await.unwrap();
+        watches_are(&server, 0).await;
+
+        let (_, again) = client.exists_and_watch("/").await.unwrap();
+        drop((once, stream));
+        client.sync("/").await.unwrap();
+        direct(&server).await.set("/", "changed", -1).await.unwrap();
+        assert_eq!(soon("event", again).await.unwrap().path, "/");
+        assert_eq!(client.session(), session);
+        client.close().await.unwrap();
+    }
 }

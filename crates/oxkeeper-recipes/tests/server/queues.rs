@@ -1,16 +1,11 @@
 //! Barriers and queues against a real server: waiting, exactly-once delivery, and outages.
 
-use crate::processes::gate::*;
-use crate::processes::*;
+use crate::common::*;
 use oxkeeper_client::{Client, CreateMode, ErrorCode, SessionState};
 use oxkeeper_recipes::{Barrier, DelayQueue, DoubleBarrier, IdQueue, PriorityQueue, Queue, QueueError, SimpleQueue};
 use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime};
 use tokio::task::{JoinSet, yield_now};
-
-async fn to(server: &Single) -> Client {
-    connect(&format!("127.0.0.1:{}", server.port)).await
-}
 
 async fn names(client: &Client, dir: &str) -> Vec<String> {
     let mut names = client.children(dir).await.unwrap().0;
@@ -20,8 +15,8 @@ async fn names(client: &Client, dir: &str) -> Vec<String> {
 
 #[tokio::test]
 async fn a_barrier_blocks_all_waiters_until_it_is_removed() {
-    let (_scratch, server) = single("barrier", "");
-    let (client, other) = (to(&server).await, to(&server).await);
+    let server = start("");
+    let (client, other) = (direct(&server).await, direct(&server).await);
     let barrier = Barrier::new(&client, "/deep/barrier");
     soon("open way", barrier.wait()).await.unwrap();
     barrier.set().await.unwrap();
@@ -43,15 +38,15 @@ async fn a_barrier_blocks_all_waiters_until_it_is_removed() {
 
 #[tokio::test]
 async fn members_of_a_double_barrier_begin_and_end_together_round_after_round() {
-    let (_scratch, server) = single("double-barrier", "");
+    let server = start("");
     const MEMBERS: usize = 4;
     for round in 0..3 {
         let mut inside = JoinSet::new();
         for n in 0..MEMBERS {
-            let client = to(&server).await;
+            let client = direct(&server).await;
             let barrier = DoubleBarrier::new(&client, "/rounds", MEMBERS);
             if n == MEMBERS - 1 {
-                let observer = to(&server).await;
+                let observer = direct(&server).await;
                 while round == 0 && !matches!(observer.children("/rounds").await, Ok((names, _)) if names.len() == n)
                     || round > 0 && names(&observer, "/rounds").await.len() < n
                 {
@@ -87,16 +82,11 @@ async fn members_of_a_double_barrier_begin_and_end_together_round_after_round() 
 
 #[tokio::test]
 async fn a_cancelled_entry_does_not_count() {
-    let (_scratch, server) = single("double-barrier-patience", "");
-    let client = to(&server).await;
+    let server = start("");
+    let client = direct(&server).await;
     let barrier = DoubleBarrier::new(&client, "/rounds", 2);
     assert!(barrier.try_enter(Duration::from_millis(50)).await.unwrap().is_none());
-    soon("leaving", async {
-        while !names(&client, "/rounds").await.is_empty() {
-            yield_now().await;
-        }
-    })
-    .await;
+    eventually("leaving", async || names(&client, "/rounds").await.is_empty()).await;
     let (one, two) = tokio::join!(barrier.enter(), barrier.enter());
     let (one, two) = tokio::join!(one.unwrap().leave(), two.unwrap().leave());
     one.unwrap();
@@ -105,8 +95,8 @@ async fn a_cancelled_entry_does_not_count() {
 
 #[tokio::test]
 async fn a_simple_queue_gives_its_items_in_their_order() {
-    let (_scratch, server) = single("simple-queue", "");
-    let client = to(&server).await;
+    let server = start("");
+    let client = direct(&server).await;
     let queue = SimpleQueue::new(&client, "/deep/queue");
     assert_eq!(queue.peek().await.unwrap(), None);
     assert_eq!(queue.poll().await.unwrap(), None);
@@ -132,13 +122,13 @@ async fn a_simple_queue_gives_its_items_in_their_order() {
 
 #[tokio::test]
 async fn concurrent_consumers_take_every_item_once() {
-    let (_scratch, server) = single("queue-crowd", "");
+    let server = start("");
     const ITEMS: usize = 200;
     const TAKERS: usize = 4;
-    let producer = to(&server).await;
+    let producer = direct(&server).await;
     let mut takers = JoinSet::new();
     for _ in 0..TAKERS {
-        let client = to(&server).await;
+        let client = direct(&server).await;
         takers.spawn(async move {
             let queue = Queue::new(&client, "/jobs");
             let mut taken = Vec::new();
@@ -170,8 +160,8 @@ async fn concurrent_consumers_take_every_item_once() {
 
 #[tokio::test]
 async fn curator_queues_order_by_priority_or_time_and_remove_by_id() {
-    let (_scratch, server) = single("queue-kinds", "");
-    let client = to(&server).await;
+    let server = start("");
+    let client = direct(&server).await;
     let queue = PriorityQueue::new(&client, "/priority");
     for (item, priority) in [("last", 300), ("third", 2), ("first", -7), ("second", 0), ("fourth", 2)] {
         queue.put([item], priority).await.unwrap();
@@ -201,8 +191,8 @@ async fn curator_queues_order_by_priority_or_time_and_remove_by_id() {
 
 #[tokio::test]
 async fn a_malformed_item_is_an_error_and_does_not_stop_the_queue() {
-    let (_scratch, server) = single("queue-damaged", "");
-    let client = to(&server).await;
+    let server = start("");
+    let client = direct(&server).await;
     let queue = Queue::new(&client, "/jobs");
     queue.put(["before"]).await.unwrap();
     client.create("/jobs/queue-", "what is this", CreateMode::PersistentSequential).await.unwrap();
@@ -217,8 +207,8 @@ async fn a_malformed_item_is_an_error_and_does_not_stop_the_queue() {
 
 #[tokio::test]
 async fn a_leased_item_is_exclusive_until_it_is_completed_or_returned() {
-    let (_scratch, server) = single("queue-lease", "");
-    let (client, other) = (to(&server).await, to(&server).await);
+    let server = start("");
+    let (client, other) = (direct(&server).await, direct(&server).await);
     let queue = |client: &Client| Queue::new(client, "/jobs");
     queue(&client).put(["one", "two"]).await.unwrap();
     let lease = queue(&client).lease("/locks").await.unwrap();
@@ -238,29 +228,29 @@ async fn a_leased_item_is_exclusive_until_it_is_completed_or_returned() {
 
 #[tokio::test]
 async fn a_disconnected_consumer_loses_its_lease_and_cannot_complete_it() {
-    let (_scratch, server) = single("queue-lease-lost", "tickTime=200");
-    let gate = Gate::to(server.port);
-    let builder = Client::builder().session_timeout(Duration::from_secs(1)).request_timeout(PATIENCE);
-    let cut_off = builder.connect(&gate.address()).await.unwrap();
-    let other = to(&server).await;
+    let server = start("tickTime=200");
+    let proxy = Proxy::to(port(&server));
+    let builder = Client::builder().session_timeout(Duration::from_secs(1)).request_timeout(TIMEOUT);
+    let cut_off = builder.connect(&proxy.address()).await.unwrap();
+    let other = direct(&server).await;
     Queue::new(&other, "/jobs").put(["job"]).await.unwrap();
     let lease = Queue::new(&cut_off, "/jobs").lease("/locks").await.unwrap();
     let next = tokio::spawn(async move { Queue::new(&other, "/jobs").lease("/locks").await.unwrap() });
     let mut states = cut_off.state();
-    gate.cut();
+    proxy.cut();
     until(&mut states, SessionState::Disconnected).await;
     let next = soon("lease", next).await.unwrap();
     assert!(!lease.is_held() && next.is_held());
-    gate.mend();
+    proxy.restore();
     assert!(soon("end", lease.done()).await.is_err(), "its session has ended, and its right with it");
     next.done().await.unwrap();
 }
 
 #[tokio::test]
 async fn outages_lose_no_item() {
-    let (_scratch, server) = single("queue-outages", "");
-    let gate = Gate::to(server.port);
-    let (client, producer) = (connect(&gate.address()).await, to(&server).await);
+    let server = start("");
+    let proxy = Proxy::to(port(&server));
+    let (client, producer) = (connect(&proxy.address()).await, direct(&server).await);
     const ITEMS: usize = 100;
     let queue = SimpleQueue::new(&producer, "/jobs");
     for n in 0..ITEMS {
@@ -280,8 +270,8 @@ async fn outages_lose_no_item() {
         if before == 0 {
             break;
         }
-        gate.cut();
-        gate.mend();
+        proxy.cut();
+        proxy.restore();
         while names(&producer, "/jobs").await.len() == before {
             yield_now().await;
         }
@@ -293,8 +283,8 @@ async fn outages_lose_no_item() {
 
 #[tokio::test]
 async fn a_wait_ends_with_the_session() {
-    let (_scratch, server) = single("queue-end", "");
-    let client = to(&server).await;
+    let server = start("");
+    let client = direct(&server).await;
     let taking = tokio::spawn({
         let queue = Queue::new(&client, "/jobs");
         async move { queue.take().await }

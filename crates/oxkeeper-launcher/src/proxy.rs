@@ -1,7 +1,5 @@
-//! For tests of the async client: a proxy that can be cut, and bounded waits.
+//! A proxy that tests can cut.
 
-use super::{PATIENCE, Scratch, Single};
-use oxkeeper_client::{Client, ErrorCode, SessionState, StateStream};
 use std::io::{Read, Write};
 use std::net::{Shutdown, TcpListener, TcpStream};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -11,9 +9,10 @@ use std::sync::{Arc, Mutex};
 const NEWER: [i32; 2] = [22, 106];
 /// Unknown to servers before 3.5.
 const REMOVE_WATCHES: i32 = 18;
+const UNIMPLEMENTED: i32 = -6;
 
 /// A proxy between a client and its server. It forwards nothing while it is cut, and no responses while it is muted.
-pub struct Gate {
+pub struct Proxy {
     port: u16,
     cut: Arc<AtomicBool>,
     mute: Arc<AtomicBool>,
@@ -21,28 +20,28 @@ pub struct Gate {
     open: Arc<Mutex<Vec<TcpStream>>>,
 }
 
-impl Gate {
-    pub fn to(server: u16) -> Gate {
-        Gate::with(server, pass)
+impl Proxy {
+    pub fn to(server: u16) -> Proxy {
+        Proxy::with(server, forward)
     }
     /// Simulates a server without addWatch and multiRead, which responds Unimplemented and closes the connection.
-    pub fn to_older(server: u16) -> Gate {
-        Gate::with(server, |client, server| pass_but(&NEWER, client, server))
+    pub fn to_older(server: u16) -> Proxy {
+        Proxy::with(server, |client, server| forward_except(&NEWER, client, server))
     }
-    /// Like [`Gate::to_older`], and also without removeWatches.
-    pub fn to_oldest(server: u16) -> Gate {
-        Gate::with(server, |client, server| pass_but(&[NEWER[0], NEWER[1], REMOVE_WATCHES], client, server))
+    /// Like [`Proxy::to_older`], and also without removeWatches.
+    pub fn to_oldest(server: u16) -> Proxy {
+        Proxy::with(server, |client, server| forward_except(&[NEWER[0], NEWER[1], REMOVE_WATCHES], client, server))
     }
     /// The number of connections accepted so far.
     pub fn connections(&self) -> usize {
         self.count.load(Ordering::SeqCst)
     }
-    fn with(server: u16, up: fn(TcpStream, TcpStream)) -> Gate {
+    fn with(server: u16, up: fn(TcpStream, TcpStream)) -> Proxy {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let port = listener.local_addr().unwrap().port();
         let (cut, open) = (Arc::new(AtomicBool::new(false)), Arc::new(Mutex::new(Vec::new())));
         let (mute, count) = (Arc::new(AtomicBool::new(false)), Arc::new(AtomicUsize::new(0)));
-        let gate = Gate { port, cut: cut.clone(), mute: mute.clone(), count: count.clone(), open: open.clone() };
+        let proxy = Proxy { port, cut: cut.clone(), mute: mute.clone(), count: count.clone(), open: open.clone() };
         std::thread::spawn(move || {
             for client in listener.incoming() {
                 let client = client.unwrap();
@@ -57,10 +56,10 @@ impl Gate {
                 open.extend([client, server]);
                 std::thread::spawn(move || up(a, b));
                 let mute = mute.clone();
-                std::thread::spawn(move || pass_unless(&mute, d, c));
+                std::thread::spawn(move || forward_unless(&mute, d, c));
             }
         });
-        gate
+        proxy
     }
     pub fn cut(&self) {
         self.cut.store(true, Ordering::SeqCst);
@@ -69,11 +68,11 @@ impl Gate {
             let _ = stream.shutdown(Shutdown::Both);
         }
     }
-    /// Drops responses from now on. Cut the gate before restoring it, because a response is missing.
+    /// Drops responses from now on. Cut the proxy before restoring it, because a response is missing.
     pub fn mute(&self) {
         self.mute.store(true, Ordering::SeqCst);
     }
-    pub fn mend(&self) {
+    pub fn restore(&self) {
         self.mute.store(false, Ordering::SeqCst);
         self.cut.store(false, Ordering::SeqCst);
     }
@@ -85,13 +84,13 @@ impl Gate {
     }
 }
 
-fn pass(mut from: TcpStream, mut to: TcpStream) {
+fn forward(mut from: TcpStream, mut to: TcpStream) {
     // An error means that one side has closed, and the other follows.
     let _ = std::io::copy(&mut from, &mut to);
     let _ = to.shutdown(Shutdown::Both);
 }
 
-fn pass_unless(mute: &AtomicBool, mut from: TcpStream, mut to: TcpStream) {
+fn forward_unless(mute: &AtomicBool, mut from: TcpStream, mut to: TcpStream) {
     let mut bytes = [0; 16 << 10];
     while let Ok(length @ 1..) = from.read(&mut bytes) {
         if !mute.load(Ordering::SeqCst) && to.write_all(&bytes[..length]).is_err() {
@@ -103,7 +102,7 @@ fn pass_unless(mute: &AtomicBool, mut from: TcpStream, mut to: TcpStream) {
     let _ = to.shutdown(Shutdown::Both);
 }
 
-fn pass_but(unknown: &[i32], mut from: TcpStream, mut to: TcpStream) {
+fn forward_except(unknown: &[i32], mut from: TcpStream, mut to: TcpStream) {
     let mut length = [0; 4];
     while from.read_exact(&mut length).is_ok() {
         let mut frame = vec![0; i32::from_be_bytes(length) as usize];
@@ -112,9 +111,9 @@ fn pass_but(unknown: &[i32], mut from: TcpStream, mut to: TcpStream) {
         }
         // The handshake has zeros at this offset: its protocol version and initial zxid.
         if unknown.iter().any(|op| frame[4..8] == op.to_be_bytes()) {
-            let unimplemented = ErrorCode::Unimplemented.number().to_be_bytes();
-            let answer = [&16i32.to_be_bytes()[..], &frame[..4], &[0; 8], &unimplemented].concat();
-            from.write_all(&answer).unwrap();
+            let unimplemented = UNIMPLEMENTED.to_be_bytes();
+            let response = [&16i32.to_be_bytes()[..], &frame[..4], &[0; 8], &unimplemented].concat();
+            from.write_all(&response).unwrap();
             break;
         }
         if to.write_all(&[&length[..], &frame].concat()).is_err() {
@@ -124,25 +123,4 @@ fn pass_but(unknown: &[i32], mut from: TcpStream, mut to: TcpStream) {
     // The client may have closed it already.
     let _ = from.shutdown(Shutdown::Both);
     let _ = to.shutdown(Shutdown::Both);
-}
-
-pub async fn connect(address: &str) -> Client {
-    Client::builder().connect_timeout(PATIENCE).request_timeout(PATIENCE).connect(address).await.unwrap()
-}
-
-/// Awaits `future`, and fails after a timeout that even a slow machine never reaches.
-pub async fn soon<T>(what: &str, future: impl Future<Output = T>) -> T {
-    tokio::time::timeout(PATIENCE, future).await.unwrap_or_else(|_| panic!("no {what} in time"))
-}
-
-/// Skips states up to this one.
-pub async fn until(states: &mut StateStream, state: SessionState) {
-    while soon("state", states.next()).await != Some(state) {}
-}
-
-/// A standalone server with all four-letter words enabled.
-pub fn single(name: &str, lines: &str) -> (Scratch, Single) {
-    let scratch = Scratch::new(name);
-    let server = Single::start(&scratch.config(&format!("4lw.commands.whitelist=*\n{lines}")));
-    (scratch, server)
 }

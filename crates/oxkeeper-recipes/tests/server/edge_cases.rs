@@ -1,23 +1,17 @@
 //! Liveness and edge cases in which the recipes must behave like Curator's.
 
-use super::*;
-use oxkeeper_client::{Acl, Id, Perms};
-use oxkeeper_recipes::{Barrier, DelayQueue, DoubleBarrier, PersistentNode, Queue};
-use std::time::SystemTime;
+use crate::common::*;
+use oxkeeper_client::{Acl, Client, ClientError, CreateMode, ErrorCode, Id, Perms, SessionState};
+use oxkeeper_recipes::{
+    AtomicLong, Barrier, DelayQueue, DoubleBarrier, LeaderElection, Lock, Participant, PersistentNode, Queue,
+    Semaphore, SharedCount,
+};
+use std::time::{Duration, SystemTime};
 
-async fn start(name: &str) -> (Scratch, Single, Client) {
-    let (scratch, server) = single(name, "");
-    let client = clients(&server, 1).await.remove(0);
-    (scratch, server, client)
-}
-
-async fn eventually(what: &str, condition: impl AsyncFn() -> bool) {
-    let poll = async {
-        while !condition().await {
-            tokio::time::sleep(Duration::from_millis(5)).await;
-        }
-    };
-    soon(what, poll).await;
+async fn with_client() -> (Server, Client) {
+    let server = start("");
+    let client = direct(&server).await;
+    (server, client)
 }
 
 async fn wait_for_children(client: &Client, path: &str, count: usize) {
@@ -26,7 +20,7 @@ async fn wait_for_children(client: &Client, path: &str, count: usize) {
 
 #[tokio::test]
 async fn a_semaphore_waiter_wakes_whichever_holder_releases() {
-    let (_scratch, _server, client) = start("recipes-any-holder").await;
+    let (_server, client) = with_client().await;
     for releasing in 0..2 {
         let semaphore = Semaphore::new(&client, "/s", 2);
         let mut held = vec![semaphore.acquire().await.unwrap(), semaphore.acquire().await.unwrap()];
@@ -41,7 +35,7 @@ async fn a_semaphore_waiter_wakes_whichever_holder_releases() {
 
 #[tokio::test]
 async fn guards_dropped_outside_the_runtime_are_released() {
-    let (_scratch, _server, client) = start("recipes-thread").await;
+    let (_server, client) = with_client().await;
     let queue = Queue::new(&client, "/queue");
     queue.put(["job"]).await.unwrap();
     let guards = (
@@ -58,26 +52,26 @@ async fn guards_dropped_outside_the_runtime_are_released() {
 
 #[tokio::test]
 async fn a_guard_dropped_during_an_outage_is_released_afterwards() {
-    let (_scratch, server, observer) = start("recipes-guaranteed").await;
-    let gate = Gate::to(server.port);
-    let client = Client::builder().impatient().connect(&gate.address()).await.unwrap();
+    let (server, observer) = with_client().await;
+    let proxy = Proxy::to(port(&server));
+    let client = Client::builder().impatient().connect(&proxy.address()).await.unwrap();
     let lock = Lock::new(&client, "/lock");
     let guard = lock.acquire().await.unwrap();
-    gate.cut();
+    proxy.cut();
     until(&mut client.state(), SessionState::Disconnected).await;
     drop(guard);
     for _ in 0..2 {
         assert!(matches!(client.exists("/").await, Err(ClientError::Unreachable { .. })));
     }
-    gate.mend();
+    proxy.restore();
     wait_for_children(&observer, "/lock", 0).await;
 }
 
 #[tokio::test]
 async fn a_zero_timeout_succeeds_if_there_is_nothing_to_wait_for() {
-    let (_scratch, server, observer) = start("recipes-zero").await;
-    let gate = Gate::to(server.port);
-    let client = connect(&gate.address()).await;
+    let (server, observer) = with_client().await;
+    let proxy = Proxy::to(port(&server));
+    let client = connect(&proxy.address()).await;
     let lock = Lock::new(&client, "/a/b/lock");
     for timeout in [Duration::ZERO, Duration::ZERO, Duration::MAX] {
         let _guard = lock.try_acquire(timeout).await.unwrap().expect("the lock is free");
@@ -88,13 +82,13 @@ async fn a_zero_timeout_succeeds_if_there_is_nothing_to_wait_for() {
     for _ in 0..2 {
         assert!(DoubleBarrier::new(&client, "/two", 2).try_enter(Duration::ZERO).await.unwrap().is_none());
     }
-    gate.cut();
+    proxy.cut();
     assert!(soon("timeout", lock.try_acquire(Duration::ZERO)).await.unwrap().is_none());
 }
 
 #[tokio::test]
 async fn a_corrupt_counter_is_reported_and_left_unchanged() {
-    let (_scratch, _server, client) = start("recipes-corrupt").await;
+    let (_server, client) = with_client().await;
     client.create("/n", "", CreateMode::Persistent).await.unwrap();
     let (long, count) = (AtomicLong::new(&client, "/n"), SharedCount::new(&client, "/n", 0));
     assert_eq!(long.get().await, Ok(0));
@@ -113,7 +107,7 @@ async fn a_corrupt_counter_is_reported_and_left_unchanged() {
 
 #[tokio::test]
 async fn recipes_need_no_permissions_above_the_deepest_existing_ancestor() {
-    let (_scratch, _server, client) = start("recipes-ancestors").await;
+    let (_server, client) = with_client().await;
     client.create("/app", "", CreateMode::Persistent).await.unwrap();
     client.set_acl("/", &[Acl::new(Perms::READ, Id::anyone())], -1).await.unwrap();
     assert!(Lock::new(&client, "/app/a/b/lock").acquire().await.unwrap().is_held());
@@ -123,7 +117,7 @@ async fn recipes_need_no_permissions_above_the_deepest_existing_ancestor() {
 
 #[tokio::test]
 async fn root_paths_empty_name_prefixes_and_missing_chroots_are_handled() {
-    let (_scratch, _server, client) = start("recipes-paths").await;
+    let (_server, client) = with_client().await;
     assert!(Lock::new(&client, "/").acquire().await.unwrap().is_held());
     let plain = PersistentNode::start(&client, "/plain/", "", CreateMode::EphemeralSequential);
     assert_eq!(soon("node", plain.created()).await.unwrap(), "/plain/0000000000");
@@ -135,7 +129,7 @@ async fn root_paths_empty_name_prefixes_and_missing_chroots_are_handled() {
 
 #[tokio::test]
 async fn an_item_that_falls_due_during_a_scan_is_leased() {
-    let (_scratch, _server, client) = start("recipes-due").await;
+    let (_server, client) = with_client().await;
     let queue = DelayQueue::new(&client, "/queue");
     // Items that other consumers have locked make the scan outlast the delay.
     let mut setup = client.transaction();
@@ -152,8 +146,8 @@ async fn an_item_that_falls_due_during_a_scan_is_leased() {
 
 #[tokio::test]
 async fn participants_are_listed_on_servers_without_multi_read() {
-    let (_scratch, server) = single("recipes-older", "");
-    let client = connect(&Gate::to_older(server.port).address()).await;
+    let server = start("");
+    let client = connect(&Proxy::to_older(port(&server)).address()).await;
     let election = LeaderElection::latch(&client, "/leader", "a");
     let _leading = election.lead().await.unwrap();
     assert_eq!(election.participants().await.unwrap(), [Participant { id: "a".into(), leads: true }]);

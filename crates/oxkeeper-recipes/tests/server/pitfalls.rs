@@ -1,8 +1,7 @@
 //! Failures known from other recipe libraries: two leaders, another session's node, a late callback, an unobserved
 //! state, a spurious wake-up, and leaked watches.
 
-use crate::processes::gate::*;
-use crate::processes::*;
+use crate::common::*;
 use oxkeeper_client::{Client, CreateMode, OneShotWatch, SessionState, Watched};
 use oxkeeper_recipes::core::{Answer, Ask, Input, Machine, Rule, Step, Turn, protection};
 use oxkeeper_recipes::{
@@ -11,33 +10,18 @@ use oxkeeper_recipes::{
 use std::time::{Duration, Instant};
 use tokio::task::yield_now;
 
-async fn to(server: &Single) -> Client {
-    connect(&format!("127.0.0.1:{}", server.port)).await
-}
-
-/// A client with a short session, connected through a gate.
-async fn through(gate: &Gate) -> Client {
-    let builder = Client::builder().session_timeout(Duration::from_secs(1)).request_timeout(PATIENCE);
-    builder.connect_timeout(PATIENCE).connect(&gate.address()).await.unwrap()
-}
-
-/// Waits until the server holds this many watches.
-async fn watches_are(server: &Single, count: u64) {
-    let said = format!("Total watches:{count}\n");
-    soon("count of watches", async {
-        while !ask(server.port, "wchs").ends_with(&said) {
-            tokio::time::sleep(Duration::from_millis(5)).await;
-        }
-    })
-    .await;
+/// A client with a short session, connected through a proxy.
+async fn through(proxy: &Proxy) -> Client {
+    let builder = Client::builder().session_timeout(Duration::from_secs(1)).request_timeout(TIMEOUT);
+    builder.connect_timeout(TIMEOUT).connect(&proxy.address()).await.unwrap()
 }
 
 /// CURATOR-1211, CURATOR-1137: a leader that reconnects in time continues or stops, and never leads at the same time as
 /// its successor.
 #[tokio::test]
 async fn two_leaders_after_a_reconnect() {
-    let (_scratch, server) = single("trap-two-leaders", "tickTime=200");
-    let gates = [Gate::to(server.port), Gate::to(server.port)];
+    let server = start("tickTime=200");
+    let gates = [Proxy::to(port(&server)), Proxy::to(port(&server))];
     let clients = [through(&gates[0]).await, through(&gates[1]).await];
     let election = |n: usize| LeaderElection::latch(&clients[n], "/leader", "x");
     let mut leading = election(0).lead().await.unwrap();
@@ -47,10 +31,10 @@ async fn two_leaders_after_a_reconnect() {
             async move { election.lead().await.unwrap() }
         });
         // It reconnects before its session expires. Whatever the outcome, there are never two leaders.
-        let gate = &gates[(round - 1) % 2];
-        gate.cut();
+        let proxy = &gates[(round - 1) % 2];
+        proxy.cut();
         tokio::time::sleep(Duration::from_millis(50 * (round as u64 % 4))).await;
-        gate.mend();
+        proxy.restore();
         for _ in 0..50 {
             assert!(!(next.is_finished() && leading.is_held()), "round {round}: two lead");
             yield_now().await;
@@ -68,8 +52,8 @@ async fn two_leaders_after_a_reconnect() {
 /// not be adopted.
 #[tokio::test]
 async fn a_protected_create_that_finds_the_node_of_the_closing_session() {
-    let (_scratch, server) = single("trap-closing", "");
-    let (closing, ours) = (to(&server).await, to(&server).await);
+    let server = start("");
+    let (closing, ours) = (direct(&server).await, direct(&server).await);
     let prefix = protection("b1f4c5c0-0000-4000-8000-000000000000");
     closing.create("/lock", "", CreateMode::Persistent).await.unwrap();
     let (theirs, _) =
@@ -119,8 +103,8 @@ async fn a_protected_create_that_finds_the_node_of_the_closing_session() {
 /// apache/curator#298: the clean-up of an abandoned attempt does not affect the next one.
 #[tokio::test]
 async fn a_stale_callback() {
-    let (_scratch, server) = single("trap-stale", "");
-    let (client, other) = (to(&server).await, to(&server).await);
+    let server = start("");
+    let (client, other) = (direct(&server).await, direct(&server).await);
     let election = LeaderElection::latch(&client, "/leader", "x");
     for moment in 0..20 {
         let given_up = tokio::spawn({
@@ -135,12 +119,7 @@ async fn a_stale_callback() {
         drop(given_up);
         let leading = soon("leader", election.lead()).await.unwrap();
         assert!(leading.is_held());
-        soon("end of what was given up", async {
-            while other.children("/leader").await.unwrap().0.len() != 1 {
-                yield_now().await;
-            }
-        })
-        .await;
+        eventually("end of what was given up", async || other.children("/leader").await.unwrap().0.len() == 1).await;
         assert!(other.exists(leading.node()).await.unwrap().is_some() && leading.is_held());
         leading.release().await.unwrap();
     }
@@ -149,9 +128,9 @@ async fn a_stale_callback() {
 /// CURATOR-980: everything that depends on the session reports a lost connection before the session can expire.
 #[tokio::test]
 async fn suspended_is_not_ignored() {
-    let (_scratch, server) = single("trap-suspended", "tickTime=200");
-    let (gate, other) = (Gate::to(server.port), to(&server).await);
-    let client = through(&gate).await;
+    let server = start("tickTime=200");
+    let (proxy, other) = (Proxy::to(port(&server)), direct(&server).await);
+    let client = through(&proxy).await;
     other.create("/config", "1", CreateMode::Persistent).await.unwrap();
     Queue::new(&other, "/jobs").put(["job"]).await.unwrap();
     let lock = Lock::new(&client, "/lock").acquire().await.unwrap();
@@ -164,26 +143,21 @@ async fn suspended_is_not_ignored() {
     kept.created().await.unwrap();
     assert!(member.is_held());
     let ephemeral = lock.node().to_string();
-    gate.cut();
+    proxy.cut();
     let cut = Instant::now();
     tokio::join!(soon("loss", lock.lost()), soon("loss", leading.lost()));
     assert!(!lock.is_held() && !leading.is_held() && !lease.is_held() && !member.is_held());
     assert!(cut.elapsed() < Duration::from_secs(1) || other.exists(&ephemeral).await.unwrap().is_none());
-    soon("doubt", async {
-        while cache.state() != CacheState::MayBeStale || kept.state() != NodeState::MayBeGone {
-            yield_now().await;
-        }
-    })
-    .await;
-    gate.mend();
+    eventually("doubt", async || cache.state() == CacheState::MayBeStale && kept.state() == NodeState::MayBeGone).await;
+    proxy.restore();
 }
 
 /// CURATOR GH-1290: neither an unrelated event nor a reconnect lets a client pass a barrier.
 #[tokio::test]
 async fn a_spurious_wake_up_at_a_barrier() {
-    let (_scratch, server) = single("trap-barrier", "");
-    let (gate, other) = (Gate::to(server.port), to(&server).await);
-    let client = connect(&gate.address()).await;
+    let server = start("");
+    let (proxy, other) = (Proxy::to(port(&server)), direct(&server).await);
+    let client = connect(&proxy.address()).await;
     let (barrier, double) = (Barrier::new(&client, "/barrier"), DoubleBarrier::new(&client, "/double", 2));
     barrier.set().await.unwrap();
     let waiting = tokio::spawn({
@@ -196,9 +170,9 @@ async fn a_spurious_wake_up_at_a_barrier() {
     for round in 0..3 {
         other.set("/barrier", format!("{round}"), -1).await.unwrap();
         watches_are(&server, 2).await;
-        gate.cut();
+        proxy.cut();
         until(&mut states, SessionState::Disconnected).await;
-        gate.mend();
+        proxy.restore();
         until(&mut states, SessionState::Connected).await;
         watches_are(&server, 2).await;
         client.sync("/").await.unwrap();
@@ -215,8 +189,8 @@ async fn a_spurious_wake_up_at_a_barrier() {
 /// CURATOR GH-1292: a dropped watch is removed from the server, without removing one that is still awaited.
 #[tokio::test]
 async fn a_dropped_watch_is_removed_from_the_server() {
-    let (_scratch, server) = single("trap-watches", "");
-    let (client, other) = (to(&server).await, to(&server).await);
+    let server = start("");
+    let (client, other) = (direct(&server).await, direct(&server).await);
     client.create("/a", "", CreateMode::Persistent).await.unwrap();
     for path in ["/a", "/missing"] {
         drop(client.exists_and_watch(path).await.unwrap());
@@ -251,9 +225,9 @@ async fn a_dropped_watch_is_removed_from_the_server() {
 
 #[tokio::test]
 async fn remove_watches_is_tried_once_on_a_server_without_it() {
-    let (_scratch, server) = single("trap-old-watches", "");
-    let gate = Gate::to_oldest(server.port);
-    let client = connect(&gate.address()).await;
+    let server = start("");
+    let proxy = Proxy::to_oldest(port(&server));
+    let client = connect(&proxy.address()).await;
     client.create("/a", "", CreateMode::Persistent).await.unwrap();
     let mut states = client.state();
     drop(client.get_and_watch("/a").await.unwrap());
@@ -263,5 +237,5 @@ async fn remove_watches_is_tried_once_on_a_server_without_it() {
         drop(client.get_and_watch("/a").await.unwrap());
     }
     client.sync("/").await.unwrap();
-    assert_eq!(gate.connections(), 2);
+    assert_eq!(proxy.connections(), 2);
 }

@@ -1,9 +1,6 @@
 //! `dns-srv://NAME`: finding servers by a custom lookup or by DNS, also when they move.
 
-mod addresses;
-
-use crate::processes::gate::*;
-use crate::processes::*;
+use crate::common::*;
 use oxkeeper_client::{Client, ClientError, CreateMode, Dns, LookingUp, SessionState, SrvLookup, SrvRecord};
 use std::io;
 use std::net::{SocketAddr, UdpSocket};
@@ -36,14 +33,15 @@ impl SrvLookup for Registry {
 }
 
 async fn find(registry: &Registry, name: &str) -> Client {
-    let builder = Client::builder().connect_timeout(PATIENCE).request_timeout(PATIENCE);
+    let builder = Client::builder().connect_timeout(TIMEOUT).request_timeout(TIMEOUT);
     builder.srv_lookup(registry.clone()).connect(name).await.unwrap()
 }
 
 #[tokio::test]
 async fn a_service_is_found_and_followed_to_where_it_moves() {
-    let (_scratch, server) = single("services", "");
-    let (first, second, dead) = (Gate::to(server.port), Gate::to(server.port), free_ports(1)[0]);
+    let server = start("");
+    let (first, second, dead) =
+        (Proxy::to(port(&server)), Proxy::to(port(&server)), oxkeeper_launcher::free_port().unwrap());
     let registry = Registry::default();
     // The lower priority number is tried first.
     registry.say(&[(dead, 2), (first.port(), 1)]);
@@ -61,12 +59,7 @@ async fn a_service_is_found_and_followed_to_where_it_moves() {
     registry.say(&[]);
     first.cut();
     until(&mut states, SessionState::Disconnected).await;
-    soon("another look", async {
-        while registry.asked.lock().unwrap().len() < 3 {
-            tokio::time::sleep(Duration::from_millis(5)).await;
-        }
-    })
-    .await;
+    eventually("another look", async || registry.asked.lock().unwrap().len() >= 3).await;
     registry.say(&[(second.port(), 1)]);
     until(&mut states, SessionState::Connected).await;
     assert!(client.exists("/here").await.unwrap().is_some());
@@ -119,9 +112,9 @@ fn name_server(service: &'static str, port: u16) -> SocketAddr {
 
 #[tokio::test]
 async fn srv_records_locate_a_service() {
-    let (_scratch, server) = single("services-dns", "");
-    let dns = Dns::at(name_server("_zk._tcp.example.org", server.port));
-    let builder = Client::builder().connect_timeout(PATIENCE).srv_lookup(dns);
+    let server = start("");
+    let dns = Dns::at(name_server("_zk._tcp.example.org", port(&server)));
+    let builder = Client::builder().connect_timeout(TIMEOUT).srv_lookup(dns);
     let client = builder.connect("dns-srv://_zk._tcp.example.org").await.unwrap();
     assert!(client.exists("/zookeeper").await.unwrap().is_some());
     client.close().await.unwrap();
@@ -133,8 +126,8 @@ async fn srv_records_locate_a_service() {
 
 #[tokio::test]
 async fn a_refreshed_list_applies_at_the_next_reconnect() {
-    let (_scratch, server) = single("services-refresh", "");
-    let ([first, retired, added], registry) = ([(); 3].map(|()| Gate::to(server.port)), Registry::default());
+    let server = start("");
+    let ([first, retired, added], registry) = ([(); 3].map(|()| Proxy::to(port(&server))), Registry::default());
     registry.say(&[(first.port(), 1), (retired.port(), 2)]);
     let builder = Client::builder().srv_lookup(registry.clone()).srv_refresh(Duration::from_millis(5));
     let client = builder.connect("dns-srv://zk.test").await.unwrap();

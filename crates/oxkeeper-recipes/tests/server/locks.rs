@@ -1,9 +1,6 @@
 //! Locks, leader election and shared values against a real server: mutual exclusion, fairness, and outages.
 
-mod edge_cases;
-
-use crate::processes::gate::*;
-use crate::processes::*;
+use crate::common::*;
 use oxkeeper_client::{Client, ClientError, CreateMode, ErrorCode, SessionState};
 use oxkeeper_recipes::{
     AtomicLong, LeaderElection, Lock, Participant, ReadWriteLock, Semaphore, SharedCount, SharedValue,
@@ -17,10 +14,10 @@ use tokio::task::JoinSet;
 const TASKS: usize = 8;
 const TURNS: usize = 10;
 
-async fn clients(server: &Single, count: usize) -> Vec<Client> {
+async fn clients(server: &Server, count: usize) -> Vec<Client> {
     let mut clients = Vec::new();
     for _ in 0..count {
-        clients.push(connect(&format!("127.0.0.1:{}", server.port)).await);
+        clients.push(direct(server).await);
     }
     clients
 }
@@ -57,7 +54,7 @@ async fn contend<G: Send + 'static, F>(
 
 #[tokio::test]
 async fn a_lock_has_one_owner_at_a_time_and_fences_that_grow() {
-    let (_scratch, server) = single("recipes-lock", "");
+    let server = start("");
     let clients = clients(&server, TASKS).await;
     let observer = clients[0].clone();
     let largest = Arc::new(AtomicI64::new(0));
@@ -85,8 +82,8 @@ async fn a_lock_has_one_owner_at_a_time_and_fences_that_grow() {
 /// As with Curator, the data tells an operator which host waits. It is empty if the host has only a loopback address.
 #[tokio::test]
 async fn a_lock_node_holds_the_hosts_address_by_default() {
-    let (_scratch, server) = single("recipes-data", "");
-    let client = connect(&format!("127.0.0.1:{}", server.port)).await;
+    let server = start("");
+    let client = direct(&server).await;
     let silent = Lock::new(&client, "/silent").acquire().await.unwrap();
     let text = String::from_utf8(client.get(silent.node()).await.unwrap().0).unwrap();
     assert!(text.is_empty() || text.parse::<std::net::IpAddr>().is_ok(), "{text}");
@@ -97,7 +94,7 @@ async fn a_lock_node_holds_the_hosts_address_by_default() {
 
 #[tokio::test]
 async fn semaphores_and_read_write_locks_respect_their_limits() {
-    let (_scratch, server) = single("recipes-many", "");
+    let server = start("");
     let all = clients(&server, TASKS).await;
     contend(all.clone(), 3, |client| async move { Semaphore::new(&client, "/semaphore", 3).acquire().await }).await;
     contend(all.clone(), 1, |client| async move { ReadWriteLock::new(&client, "/rw").write().await }).await;
@@ -129,41 +126,36 @@ async fn semaphores_and_read_write_locks_respect_their_limits() {
 
 #[tokio::test]
 async fn a_cancelled_waiter_leaves_the_queue() {
-    let (_scratch, server) = single("recipes-patience", "");
+    let server = start("");
     let clients = clients(&server, 2).await;
     let guard = Lock::new(&clients[0], "/lock").acquire().await.unwrap();
     let second = Lock::new(&clients[1], "/lock");
     assert!(second.try_acquire(Duration::from_millis(50)).await.unwrap().is_none());
     let gone = async || clients[0].children("/lock").await.unwrap().0.len() == 1;
-    soon("leaving", async {
-        while !gone().await {
-            tokio::task::yield_now().await;
-        }
-    })
-    .await;
+    eventually("leaving", async || gone().await).await;
     // So does a release that is started and then cancelled.
     tokio::select! {
         biased;
         _ = guard.release() => panic!("no answer can be there yet"),
         () = std::future::ready(()) => {}
     }
-    assert!(soon("turn", second.try_acquire(PATIENCE)).await.unwrap().is_some());
+    assert!(soon("turn", second.try_acquire(TIMEOUT)).await.unwrap().is_some());
 }
 
 #[tokio::test]
 async fn a_disconnected_holder_is_notified_before_the_lock_passes() {
-    let (_scratch, server) = single("recipes-lost", "tickTime=200");
-    let gate = Gate::to(server.port);
-    let builder = Client::builder().session_timeout(Duration::from_secs(1)).request_timeout(PATIENCE);
-    let cut_off = builder.connect(&gate.address()).await.unwrap();
-    let other = connect(&format!("127.0.0.1:{}", server.port)).await;
+    let server = start("tickTime=200");
+    let proxy = Proxy::to(port(&server));
+    let builder = Client::builder().session_timeout(Duration::from_secs(1)).request_timeout(TIMEOUT);
+    let cut_off = builder.connect(&proxy.address()).await.unwrap();
+    let other = direct(&server).await;
     let guard = Lock::new(&cut_off, "/lock").acquire().await.unwrap();
     let next = tokio::spawn(async move {
         let guard = Lock::new(&other, "/lock").acquire().await.unwrap();
         (guard, Instant::now())
     });
     let mut states = cut_off.state();
-    gate.cut();
+    proxy.cut();
     until(&mut states, SessionState::Disconnected).await;
     let known_until = cut_off.lives_until().unwrap();
     soon("loss", guard.lost()).await;
@@ -171,7 +163,7 @@ async fn a_disconnected_holder_is_notified_before_the_lock_passes() {
     let (later, owned_since) = soon("owner", next).await.unwrap();
     assert!(known_until <= owned_since, "the first counted on its lock when another owned it");
     assert!(later.fence() > guard.fence() && later.is_held() && !guard.is_held());
-    gate.mend();
+    proxy.restore();
     assert!(
         soon("end", guard.transaction().set("/lock", "late", -1).commit()).await.is_err(),
         "a late write is refused"
@@ -180,7 +172,7 @@ async fn a_disconnected_holder_is_notified_before_the_lock_passes() {
 
 #[tokio::test]
 async fn a_holder_is_notified_when_its_node_is_deleted() {
-    let (_scratch, server) = single("recipes-taken", "");
+    let server = start("");
     let clients = clients(&server, 2).await;
     let guard = Lock::new(&clients[0], "/lock").acquire().await.unwrap();
     clients[1].delete(guard.node(), -1).await.unwrap();
@@ -192,10 +184,10 @@ async fn a_holder_is_notified_when_its_node_is_deleted() {
 
 #[tokio::test]
 async fn a_short_outage_leaves_a_lock_with_its_owner_and_no_second_node() {
-    let (_scratch, server) = single("recipes-outage", "");
-    let gate = Gate::to(server.port);
-    let client = connect(&gate.address()).await;
-    let other = connect(&format!("127.0.0.1:{}", server.port)).await;
+    let server = start("");
+    let proxy = Proxy::to(port(&server));
+    let client = connect(&proxy.address()).await;
+    let other = direct(&server).await;
     let lock = Lock::new(&client, "/lock");
     for _ in 0..10 {
         let acquiring = tokio::spawn({
@@ -203,8 +195,8 @@ async fn a_short_outage_leaves_a_lock_with_its_owner_and_no_second_node() {
             async move { lock.acquire().await.unwrap() }
         });
         tokio::task::yield_now().await;
-        gate.cut();
-        gate.mend();
+        proxy.cut();
+        proxy.restore();
         let guard = soon("owner", acquiring).await.unwrap();
         assert!(guard.is_held());
         guard.release().await.unwrap();
@@ -214,7 +206,7 @@ async fn a_short_outage_leaves_a_lock_with_its_owner_and_no_second_node() {
 
 #[tokio::test]
 async fn leadership_passes_on_resignation_or_session_end() {
-    let (_scratch, server) = single("recipes-leader", "");
+    let server = start("");
     let clients = clients(&server, 3).await;
     let election = |n: usize| LeaderElection::latch(&clients[n], "/leader", &format!("host-{n}"));
     let first = election(0).lead().await.unwrap();
@@ -245,7 +237,7 @@ async fn election_len(client: &Client) -> usize {
 
 #[tokio::test]
 async fn shared_values_apply_every_change_once() {
-    let (_scratch, server) = single("recipes-values", "");
+    let server = start("");
     let clients = clients(&server, TASKS).await;
     let mut tasks = JoinSet::new();
     for client in clients.clone() {

@@ -1,10 +1,11 @@
 //! Caches against a real server: they match the tree through changes, outages and restarts, and report when they may be
 //! stale.
 
-use crate::processes::gate::*;
-use crate::processes::*;
+use crate::common::*;
 use oxkeeper_client::{Client, ClientError, CreateMode, ErrorCode, SessionState, retry};
+use oxkeeper_launcher::Random;
 use oxkeeper_recipes::{CacheEvent, CacheEvents, CacheState, CachedNode, NodeCache, TreeCache};
+use oxkeeper_server::TestEnsemble;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -45,10 +46,8 @@ async fn on_server(client: &Client, root: &str) -> Content {
 
 /// Waits until the cache matches the server's tree and reports that it is current.
 async fn agrees(cache: &TreeCache, client: &Client, root: &str) {
-    soon("agreement", async {
-        while on_server(client, root).await != cached(cache) || cache.state() != CacheState::Whole {
-            tokio::time::sleep(Duration::from_millis(5)).await;
-        }
+    eventually("agreement", async || {
+        on_server(client, root).await == cached(cache) && cache.state() == CacheState::Whole
     })
     .await;
 }
@@ -93,13 +92,9 @@ impl Follower {
     }
 }
 
-async fn direct(server: &Single) -> Client {
-    connect(&format!("127.0.0.1:{}", server.port)).await
-}
-
 #[tokio::test]
 async fn a_node_cache_follows_creation_and_deletion() {
-    let (_scratch, server) = single("caches-node", "");
+    let server = start("");
     let (client, other) = (direct(&server).await, direct(&server).await);
     other.create("/app", "", CreateMode::Persistent).await.unwrap();
     let cache = NodeCache::start(&client.at("/app").unwrap(), "/config");
@@ -123,17 +118,12 @@ async fn a_node_cache_follows_creation_and_deletion() {
     assert_eq!(cache.get(), None);
 
     drop((cache, events));
-    soon("removal of the watch", async {
-        while !ask(server.port, "wchs").contains("Total watches:0") {
-            tokio::time::sleep(Duration::from_millis(5)).await;
-        }
-    })
-    .await;
+    watches_are(&server, 0).await;
 }
 
 #[tokio::test]
 async fn a_tree_cache_follows_changes_under_a_chroot() {
-    let (_scratch, server) = single("caches-tree", "");
+    let server = start("");
     let (client, other) = (direct(&server).await, direct(&server).await);
     for path in ["/app", "/app/a", "/app/a/b", "/apple"] {
         other.create(path, path, CreateMode::Persistent).await.unwrap();
@@ -161,9 +151,9 @@ async fn a_tree_cache_follows_changes_under_a_chroot() {
 
 #[tokio::test]
 async fn changes_during_an_outage_are_reported_as_exact_differences() {
-    let (_scratch, server) = single("caches-cut", "");
-    let gate = Gate::to(server.port);
-    let (client, other) = (connect(&gate.address()).await, direct(&server).await);
+    let server = start("");
+    let proxy = Proxy::to(port(&server));
+    let (client, other) = (connect(&proxy.address()).await, direct(&server).await);
     for path in ["/t", "/t/keep", "/t/change", "/t/go", "/t/go/deep", "/t/new"] {
         other.create(path, "1", CreateMode::Persistent).await.unwrap();
     }
@@ -173,7 +163,7 @@ async fn changes_during_an_outage_are_reported_as_exact_differences() {
     let mut follower = Follower::default();
     follower.until(&mut events, |f| f.states == [CacheState::Whole]).await;
 
-    gate.cut();
+    proxy.cut();
     follower.until(&mut events, |f| f.states.last() == Some(&CacheState::MayBeStale)).await;
     assert_eq!(cache.get("/t/change").unwrap().data, b"1", "it shows what was true once");
     other.set("/t/change", "2", -1).await.unwrap();
@@ -181,7 +171,7 @@ async fn changes_during_an_outage_are_reported_as_exact_differences() {
     other.delete("/t/new", -1).await.unwrap();
     other.create("/t/new", "1", CreateMode::Persistent).await.unwrap();
     other.create("/t/come", "1", CreateMode::Persistent).await.unwrap();
-    gate.mend();
+    proxy.restore();
     let mut told = Vec::new();
     while follower.states.last() != Some(&CacheState::Whole) {
         let event = soon("event", events.next()).await.unwrap();
@@ -198,19 +188,19 @@ async fn changes_during_an_outage_are_reported_as_exact_differences() {
     agrees(&cache, &other, "/t").await;
 
     // The cache becomes current again even if nothing has changed.
-    gate.cut();
+    proxy.cut();
     follower.until(&mut events, |f| f.states.last() == Some(&CacheState::MayBeStale)).await;
-    gate.mend();
+    proxy.restore();
     follower.until(&mut events, |f| f.states.last() == Some(&CacheState::Whole)).await;
     assert_eq!(follower.everything, 1);
 }
 
 #[tokio::test]
 async fn session_expiry_ends_a_cache_and_its_streams() {
-    let (_scratch, server) = single("caches-end", "tickTime=200");
-    let gate = Gate::to(server.port);
-    let builder = Client::builder().session_timeout(Duration::from_secs(4)).request_timeout(PATIENCE);
-    let client = builder.connect(&gate.address()).await.unwrap();
+    let server = start("tickTime=200");
+    let proxy = Proxy::to(port(&server));
+    let builder = Client::builder().session_timeout(Duration::from_secs(4)).request_timeout(TIMEOUT);
+    let client = builder.connect(&proxy.address()).await.unwrap();
     let other = direct(&server).await;
     let witness = client.create("/witness", "", CreateMode::Ephemeral).await.unwrap().0;
     let cache = TreeCache::start(&client, "/");
@@ -218,14 +208,9 @@ async fn session_expiry_ends_a_cache_and_its_streams() {
     let never = TreeCache::start(&client, "no/path");
     assert!(matches!(soon("refusal", never.ready()).await, Err(ClientError::Path { .. })));
     let mut events = cache.events();
-    gate.cut();
-    soon("expiry", async {
-        while other.exists(&witness).await.unwrap().is_some() {
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
-    })
-    .await;
-    gate.mend();
+    proxy.cut();
+    eventually("expiry", async || other.exists(&witness).await.unwrap().is_none()).await;
+    proxy.restore();
     let mut last = None;
     while let Some(event) = soon("end", events.next()).await {
         last = Some(event);
@@ -239,7 +224,7 @@ async fn session_expiry_ends_a_cache_and_its_streams() {
 
 #[tokio::test]
 async fn a_slow_reader_gets_a_snapshot_instead_of_missed_events() {
-    let (_scratch, server) = single("caches-slow", "");
+    let server = start("");
     let (client, other) = (direct(&server).await, direct(&server).await);
     other.create("/t", "", CreateMode::Persistent).await.unwrap();
     let cache = TreeCache::start(&client, "/t");
@@ -259,9 +244,9 @@ async fn a_slow_reader_gets_a_snapshot_instead_of_missed_events() {
 
 #[tokio::test]
 async fn caches_work_without_persistent_watches_and_multi_read() {
-    let (_scratch, server) = single("caches-older", "");
-    let gate = Gate::to_older(server.port);
-    let (client, other) = (connect(&gate.address()).await, direct(&server).await);
+    let server = start("");
+    let proxy = Proxy::to_older(port(&server));
+    let (client, other) = (connect(&proxy.address()).await, direct(&server).await);
     for path in ["/t", "/t/a", "/t/a/b"] {
         other.create(path, "1", CreateMode::Persistent).await.unwrap();
     }
@@ -273,18 +258,17 @@ async fn caches_work_without_persistent_watches_and_multi_read() {
         other.create(&format!("/t/a/{step}"), "", CreateMode::Persistent).await.unwrap();
         agrees(&cache, &other, "/t").await;
     }
-    gate.cut();
+    proxy.cut();
     other.delete_all("/t/a").await.unwrap();
     other.create("/t/c", "", CreateMode::Persistent).await.unwrap();
-    gate.mend();
+    proxy.restore();
     agrees(&cache, &other, "/t").await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_cache_fails_over_when_servers_are_killed() {
-    let mut trio = Trio::start("caches-trio");
-    trio.wait_for_leader(3);
-    let all = (1..=3).map(|id| format!("127.0.0.1:{}", trio.port(id))).collect::<Vec<_>>().join(",");
+    let mut ensemble = TestEnsemble::start(3).unwrap();
+    let all = ensemble.connect_string();
     let (client, other) = (connect(&all).await, connect(&all).await);
     if let Err(error) = retry(|| other.create("/t", "", CreateMode::Persistent)).await {
         assert!(error.is(ErrorCode::NodeExists), "{error}");
@@ -293,32 +277,31 @@ async fn a_cache_fails_over_when_servers_are_killed() {
     let mut random = Random(7);
     for round in 0..6 {
         let id = round % 3 + 1;
-        trio.kill(id);
+        ensemble.kill(id).unwrap();
         for _ in 0..100 {
-            let path = format!("/t/{}", random.next() % 20);
+            let path = format!("/t/{}", random.draw() % 20);
             // A failed request may have been applied; only the final state matters.
-            let _ = match random.next() % 3 {
+            let _ = match random.draw() % 3 {
                 0 => other.delete(&path, -1).await,
                 1 => other.create(&path, "new", CreateMode::Persistent).await.map(drop),
-                _ => other.set(&path, random.next().to_string(), -1).await.map(drop),
+                _ => other.set(&path, random.draw().to_string(), -1).await.map(drop),
             };
         }
-        trio.start_again(id);
-        trio.wait_for_leader(3);
+        ensemble.restart(id).unwrap();
+        ensemble.leader().unwrap();
         retry(|| other.set("/t", round.to_string(), -1)).await.unwrap();
         agrees(&cache, &other, "/t").await;
     }
     client.close().await.unwrap();
     other.close().await.unwrap();
-    trio.stop();
 }
 
 /// A node may be recreated between two reads, one of which saw it missing. The cache must keep following it.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_recreated_node_is_followed_without_persistent_watches() {
-    let (_scratch, server) = single("caches-back", "");
-    let gate = Gate::to_older(server.port);
-    let (client, other) = (connect(&gate.address()).await, direct(&server).await);
+    let server = start("");
+    let proxy = Proxy::to_older(port(&server));
+    let (client, other) = (connect(&proxy.address()).await, direct(&server).await);
     other.create("/t", "", CreateMode::Persistent).await.unwrap();
     let cache = TreeCache::start(&client, "/t");
     soon("fill", cache.ready()).await.unwrap();
@@ -347,10 +330,10 @@ async fn a_recreated_node_is_followed_without_persistent_watches() {
 
 /// One random change below `/t`, which may fail.
 fn change(client: &Client, random: &mut Random) -> oxkeeper_client::Committing {
-    let path = format!("/t/{}/{}", random.next() % 100, random.next() % 120);
-    let data = random.next().to_string();
+    let path = format!("/t/{}/{}", random.draw() % 100, random.draw() % 120);
+    let data = random.draw().to_string();
     let writes = client.transaction();
-    match random.next() % 8 {
+    match random.draw() % 8 {
         0 => writes.delete(&path, -1),
         1 => writes.delete(&path, -1).create(&path, data, CreateMode::Persistent),
         2 | 3 => writes.create(&path, data, CreateMode::Persistent),
@@ -363,14 +346,9 @@ fn change(client: &Client, random: &mut Random) -> oxkeeper_client::Committing {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn ten_thousand_nodes_agree_with_the_tree_through_random_writes_cuts_and_a_restart() {
-    let scratch = Scratch::new("caches-random");
-    let port = free_ports(1)[0];
-    let config = scratch.config("4lw.commands.whitelist=*");
-    let text = std::fs::read_to_string(&config).unwrap().replace("clientPort=0", &format!("clientPort={port}"));
-    std::fs::write(&config, text).unwrap();
-    let server = Single::start(&config);
-    let gate = Gate::to(port);
-    let (client, other) = (connect(&gate.address()).await, direct(&server).await);
+    let mut server = start("");
+    let proxy = Proxy::to(port(&server));
+    let (client, other) = (connect(&proxy.address()).await, direct(&server).await);
     other.create("/t", "", CreateMode::Persistent).await.unwrap();
     for i in 0..100 {
         let writes = (0..100)
@@ -392,21 +370,20 @@ async fn ten_thousand_nodes_agree_with_the_tree_through_random_writes_cuts_and_a
     });
     let seed = 20_261_201;
     println!("seed {seed}");
-    let (mut random, mut server) = (Random(seed), Some(server));
+    let mut random = Random(seed);
     for round in 0..20 {
         let changes: Vec<_> = (0..300).map(|_| change(&other, &mut random)).collect();
         if round % 3 == 0 {
-            gate.cut();
+            proxy.cut();
         }
         let mut done = 0;
         for change in changes {
             done += usize::from(change.await.is_ok());
         }
         assert!(done > 100, "{done} changes were made");
-        gate.mend();
+        proxy.restore();
         if round == 10 {
-            server.take().unwrap().stop();
-            server = Some(Single::start(&config));
+            server.restart().unwrap();
             soon("connection", other.connected()).await.unwrap();
         }
         if round % 5 == 4 {

@@ -1,6 +1,6 @@
 //! A host name with several addresses, some of which accept connections but grant no session.
 
-use crate::processes::gate::{Gate, single, soon};
+use crate::common::*;
 use oxkeeper_client::blocking::{self, Connector, TcpConnector, Wire};
 use oxkeeper_client::{Client, ClientError, Connecting, Resolving, Tcp, Transport};
 use std::io;
@@ -38,15 +38,15 @@ impl Connector for Resolver {
 
 #[tokio::test]
 async fn both_clients_try_every_address_of_a_host_name() {
-    let (_scratch, server) = single("addresses", "");
-    let gates = [(); 3].map(|()| Gate::to(server.port));
-    // Like a server without a quorum, a cut gate accepts a connection and closes it.
-    gates[..2].iter().for_each(Gate::cut);
-    let resolver = Resolver(gates.iter().map(|gate| gate.address().parse().unwrap()).collect());
+    let server = start("");
+    let gates = [(); 3].map(|()| Proxy::to(port(&server)));
+    // Like a server without a quorum, a cut proxy accepts a connection and closes it.
+    gates[..2].iter().for_each(Proxy::cut);
+    let resolver = Resolver(gates.iter().map(|proxy| proxy.address().parse().unwrap()).collect());
     let builder = Client::builder().in_order().impatient().transport(resolver.clone());
     let start = || builder.clone().start(&"ensemble".parse().unwrap()).unwrap();
     assert!(soon("response", start().exists("/")).await.unwrap().is_some());
-    assert_eq!(gates.each_ref().map(Gate::connections), [1, 1, 1]);
+    assert_eq!(gates.each_ref().map(Proxy::connections), [1, 1, 1]);
 
     let options = blocking::Options { connector: Arc::new(resolver), ..Default::default() };
     assert!(blocking::Client::connect("ensemble", options).unwrap().exists("/", false).unwrap().is_some());
