@@ -38,7 +38,7 @@ enum Number {
 }
 
 #[derive(Arbitrary, Debug)]
-struct Story<'a> {
+struct Script<'a> {
     has_sasl: bool,
     /// The most bytes that reach the client at once.
     piece: u8,
@@ -46,9 +46,9 @@ struct Story<'a> {
 }
 
 /// Accepts any challenge, a few times.
-struct Patient(u8);
+struct StepSasl(u8);
 
-impl Sasl for Patient {
+impl Sasl for StepSasl {
     fn start(&mut self) -> Result<Vec<u8>, String> {
         self.0 = 0;
         Ok(Vec::new())
@@ -199,10 +199,10 @@ fn framed(write: impl FnOnce(&mut Writer)) -> Vec<u8> {
     out
 }
 
-fuzz_target!(|story: Story| {
+fuzz_target!(|story: Script| {
     let mut session = Session::new(SessionOptions { read_only: true, ..SessionOptions::default() });
     if story.has_sasl {
-        session = session.with_sasl(Box::new(Patient(0)));
+        session = session.with_sasl(Box::new(StepSasl(0)));
     }
     let mut client = Client { session, unanswered: HashMap::new(), asked: 0, now: Millis(0) };
     client.connect();

@@ -7,10 +7,10 @@ use std::path::Path;
 
 use crate::tidy;
 
-/// The prefix for the differential test: `oracle::Create` is a random request of that kind, sent to ZooKeeper and
+/// The prefix for the differential test: `differential::Create` is a random request of that kind, sent to ZooKeeper and
 /// Oxkeeper.
-pub const ORACLE: &str = "oracle";
-const ORACLE_SOURCES: &str = "crates/oxkeeper-compat/src";
+pub const DIFFERENTIAL: &str = "differential";
+const DIFFERENTIAL_SOURCES: &str = "crates/oxkeeper-compat/src";
 
 /// The stages of the ensemble tests and the checks on their client histories: functions in these files that can fail
 /// the run.
@@ -41,8 +41,8 @@ const STAGES: &[(&str, &[&str])] = &[
 
 /// Why `file::name` is no evidence, or `None` if it is.
 pub fn fault(root: &Path, file: &str, name: &str) -> Option<String> {
-    if file == ORACLE {
-        return (!steps(root).contains(name)).then(|| format!("the oracle has no step '{name}'"));
+    if file == DIFFERENTIAL {
+        return (!steps(root).contains(name)).then(|| format!("the differential test has no step '{name}'"));
     }
     let Ok(text) = fs::read_to_string(root.join(file)) else { return Some(format!("{file} is not there")) };
     let there = if file.starts_with("tests/parts/") {
@@ -76,7 +76,7 @@ fn is_test(text: &str, name: &str) -> bool {
 
 fn is_stage(file: &str, text: &str, name: &str) -> bool {
     STAGES.iter().any(|(stage_file, names)| {
-        file.strip_prefix(ORACLE_SOURCES).and_then(|rest| rest.strip_prefix('/')) == Some(stage_file)
+        file.strip_prefix(DIFFERENTIAL_SOURCES).and_then(|rest| rest.strip_prefix('/')) == Some(stage_file)
             && names.contains(&name)
             && text.contains(&format!("fn {name}("))
     })
@@ -107,7 +107,7 @@ fn checks(text: &str) -> BTreeSet<&str> {
 /// after each step.
 fn steps(root: &Path) -> BTreeSet<String> {
     let mut steps = BTreeSet::from(["barrier".to_owned()]);
-    for file in tidy::rust_files(&root.join(ORACLE_SOURCES)) {
+    for file in tidy::rust_files(&root.join(DIFFERENTIAL_SOURCES)) {
         let text = fs::read_to_string(&file).unwrap_or_default();
         for line in text.lines().map(str::trim) {
             let kind = line.strip_prefix("(Kind::").and_then(|rest| rest.split(',').next());
@@ -152,7 +152,7 @@ mod tests {
     }
 
     #[test]
-    fn the_oracle_names_its_kinds_its_steps_its_words_and_its_departures() {
+    fn the_differential_test_names_its_steps() {
         let steps = steps(&crate::root());
         for step in ["Create", "Open", "mntr", "create_session_is_refused_from_clients", "barrier"] {
             assert!(steps.contains(step), "{step} in {steps:?}");

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 /// How long a server may take to accept all connections, or to complete the requests in flight.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 pub struct Swarm {
     poll: Poll,
@@ -104,8 +104,8 @@ impl Swarm {
         let start = Instant::now();
         while !done(self) {
             self.step(Duration::from_millis(50), |_, _, _, _| {})?;
-            if start.elapsed() > PATIENCE {
-                return Err(io::Error::other(format!("{complaint} within {} s", PATIENCE.as_secs())));
+            if start.elapsed() > TIMEOUT {
+                return Err(io::Error::other(format!("{complaint} within {} s", TIMEOUT.as_secs())));
             }
         }
         Ok(())

@@ -118,9 +118,9 @@ mod tests {
     ];
 
     /// Words, and options with their values.
-    type Told = (Vec<String>, Vec<(&'static str, Option<String>)>);
+    type Parsed = (Vec<String>, Vec<(&'static str, Option<String>)>);
 
-    fn read(line: &str) -> Result<Told, String> {
+    fn read(line: &str) -> Result<Parsed, String> {
         let words: Vec<String> = line.split(' ').map(str::to_string).collect();
         Arguments::read(Takes::Options(OPTIONS), &words).map(|read| (read.words, read.options)).map_err(|f| f.message)
     }

@@ -84,7 +84,7 @@ impl Printer {
     /// Prints a plain-text result to standard output.
     pub fn out(&self, text: &str) {
         let mut inner = self.lock();
-        inner.tell_what_is_there();
+        inner.print_pending();
         match inner.answer.output {
             Output::Simple => inner.line(text),
             _ => inner.answer.line(text),
@@ -102,7 +102,7 @@ impl Printer {
     /// Prints a result: its text, or its fields in the other formats.
     pub fn fields(&self, text: &str, fields: impl FnOnce() -> Fields) {
         let mut inner = self.lock();
-        inner.tell_what_is_there();
+        inner.print_pending();
         match inner.answer.output {
             Output::Simple if inner.is_screen => inner.line(&terminal::escaped(text)),
             Output::Simple => inner.line(text),
@@ -112,7 +112,7 @@ impl Printer {
     /// As [`Printer::fields`], for one of many.
     pub fn row(&self, text: &str, fields: impl FnOnce() -> Fields) {
         let mut inner = self.lock();
-        inner.tell_what_is_there();
+        inner.print_pending();
         match inner.answer.output {
             Output::Simple => inner.line(text),
             _ => {
@@ -169,7 +169,7 @@ impl Printer {
     /// A line, or several, to standard error.
     pub fn err(&self, text: &str) {
         let mut inner = self.lock();
-        inner.tell_what_is_there();
+        inner.print_pending();
         inner.flush();
         match inner.progress.upgrade() {
             Some(bar) => bar.suspend(|| terminal::report(text)),
@@ -196,7 +196,7 @@ impl Printer {
     /// Prints without a newline, and flushes.
     pub fn prompt(&self, text: &str) {
         let mut inner = self.lock();
-        inner.tell_what_is_there();
+        inner.print_pending();
         inner.write(text.as_bytes());
         inner.flush();
     }
@@ -204,7 +204,7 @@ impl Printer {
     /// Call this after each command, because a reader may be waiting for its output.
     pub fn flush(&self) {
         let mut inner = self.lock();
-        inner.tell_what_is_there();
+        inner.print_pending();
         inner.flush();
     }
 
@@ -227,7 +227,7 @@ impl Printer {
     /// Prints an event that the shell itself has caused.
     pub fn event(&self, text: &str, fields: impl FnOnce() -> Fields) {
         let mut inner = self.lock();
-        inner.tell_what_is_there();
+        inner.print_pending();
         if inner.prints_events {
             match inner.answer.output {
                 Output::Simple => inner.line(text),
@@ -239,7 +239,7 @@ impl Printer {
     /// Prints this session's events from now on, after the remaining ones of the previous session.
     pub fn follow(&self, client: &Client) {
         let mut inner = self.lock();
-        inner.tell_what_is_there();
+        inner.print_pending();
         inner.events = Some(client.events());
         inner.is_new = true;
         let idle = inner.idle.take();
@@ -250,7 +250,7 @@ impl Printer {
     /// Prints the pending events, and ignores later ones.
     pub fn forget_session(&self) {
         let mut inner = self.lock();
-        inner.tell_what_is_there();
+        inner.print_pending();
         inner.events = None;
     }
 
@@ -276,7 +276,7 @@ impl Inner {
         Poll::Pending
     }
 
-    fn tell_what_is_there(&mut self) {
+    fn print_pending(&mut self) {
         if self.holds_events {
             return;
         }

@@ -9,7 +9,7 @@ use std::time::Duration;
 use tokio::time::timeout;
 
 /// How long the first prompt waits for a session.
-const PROMPT_PATIENCE: Duration = Duration::from_millis(500);
+const PROMPT_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Runs until the input ends or the single command is done. Returns the exit status.
 pub fn run(mut shell: Shell) -> u8 {
@@ -28,7 +28,7 @@ fn read_lines(shell: &mut Shell) {
     let runtime = shell.runtime().clone();
     if terminal::is_interactive() {
         // So that the first prompt shows the connection state.
-        let _ = runtime.block_on(async { timeout(PROMPT_PATIENCE, shell.client().connected()).await });
+        let _ = runtime.block_on(async { timeout(PROMPT_TIMEOUT, shell.client().connected()).await });
         match line::read_lines(shell) {
             Ok(()) => return,
             Err(why) => shell.printer.err(&format!("line editing is unavailable: {why}")),
@@ -37,7 +37,7 @@ fn read_lines(shell: &mut Shell) {
     shell.printer.greet("Welcome to ZooKeeper!\nJLine support is enabled");
     shell.printer.flush();
     // So that the first prompt shows the connection state, after its events.
-    let _ = runtime.block_on(async { timeout(PROMPT_PATIENCE, shell.client().connected()).await });
+    let _ = runtime.block_on(async { timeout(PROMPT_TIMEOUT, shell.client().connected()).await });
     // A carriage return alone also ends a command.
     let mut lines = Lines::new(std::io::stdin().lock()).flat_map(|line| match line {
         Ok(line) => line.split('\r').map(|part| Ok(part.to_owned())).collect(),

@@ -15,7 +15,7 @@ use tokio::time::sleep;
 const OPEN: &str = "\x1b[?1049h\x1b[?25l\x1b[?7l";
 const CLOSE: &str = "\x1b[?7h\x1b[?25h\x1b[?1049l";
 /// How long a key waits at most.
-const KEY_PATIENCE: Duration = Duration::from_millis(50);
+const KEY_TIMEOUT: Duration = Duration::from_millis(50);
 const CTRL_C: u8 = 3;
 
 pub struct Screen {
@@ -57,7 +57,7 @@ impl Screen {
             if keys[..count].iter().any(|key| [b'q', CTRL_C].contains(key)) {
                 return;
             }
-            sleep(KEY_PATIENCE).await;
+            sleep(KEY_TIMEOUT).await;
         }
     }
 }

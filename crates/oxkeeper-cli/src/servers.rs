@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 /// A server that does not respond in this time counts as unreachable.
-const PATIENCE: Duration = Duration::from_secs(3);
+const QUERY_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// One server's state at one time.
 #[derive(Clone, Debug)]
@@ -77,7 +77,7 @@ pub async fn ask_all(servers: &str, transport: Arc<dyn Transport>) -> Result<Vec
 }
 
 async fn ask(transport: &dyn Transport, host: &str, port: u16) -> Result<Answer, String> {
-    let query = |word| four_letter::query(transport, host, port, word, PATIENCE);
+    let query = |word| four_letter::query(transport, host, port, word, QUERY_TIMEOUT);
     let said = query("srvr").await.map_err(|error| error.to_string())?;
     let mut answer = srvr(&said).ok_or_else(|| match said.lines().next() {
         None => "closed without a response; the port may require TLS".to_owned(),

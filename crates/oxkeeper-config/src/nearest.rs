@@ -39,7 +39,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_nearest_name_is_offered_only_when_it_is_near() {
+    fn only_a_similar_name_is_suggested() {
         let check = |key: &str, expected: Option<&str>| assert_eq!(nearest(key).as_deref(), expected, "{key}");
         check("tickTme", Some("tickTime"));
         check("ticktime", Some("tickTime"));

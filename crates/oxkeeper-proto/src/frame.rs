@@ -79,7 +79,7 @@ mod tests {
     }
 
     #[test]
-    fn words_are_known_by_their_bytes() {
+    fn four_letter_words_are_recognised_by_their_bytes() {
         assert_eq!(FourLetterWord::from_bytes(b"srvr"), Some(FourLetterWord::Srvr));
         assert_eq!(FourLetterWord::from_bytes(b"SRVR"), None);
     }

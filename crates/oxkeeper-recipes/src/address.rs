@@ -4,7 +4,7 @@
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 
 /// Documentation addresses (RFC 5737, RFC 3849), which select the default route. Nothing is sent to them.
-const AFAR: [SocketAddr; 2] = [
+const REMOTE_ADDRESSES: [SocketAddr; 2] = [
     SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::new(192, 0, 2, 1)), 9),
     SocketAddr::new(std::net::IpAddr::V6(Ipv6Addr::new(0x2001, 0xdb8, 0, 0, 0, 0, 0, 1)), 9),
 ];
@@ -19,7 +19,7 @@ pub fn local() -> Vec<u8> {
         socket.connect(afar).ok()?;
         socket.local_addr().ok()
     };
-    AFAR.iter().find_map(towards).map_or(Vec::new(), |address| address.ip().to_string().into_bytes())
+    REMOTE_ADDRESSES.iter().find_map(towards).map_or(Vec::new(), |address| address.ip().to_string().into_bytes())
 }
 
 #[cfg(test)]

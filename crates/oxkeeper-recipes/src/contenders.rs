@@ -41,7 +41,7 @@ pub const READ: &str = "__READ__";
 pub const WRITE: &str = "__WRIT__";
 
 /// Marks a reader in kazoo.
-const READ_OF_KAZOO: &str = "__rlock__";
+const KAZOO_READ_MARKER: &str = "__rlock__";
 
 /// Which contenders hold the lock.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -60,7 +60,7 @@ impl Rule {
             Rule::First(count) => at.checked_sub(count),
             Rule::NoWriterBefore => line[..at].iter().rposition(|contender| {
                 let reads = |kind| contender.name.contains(kind);
-                !reads(READ) && !reads(READ_OF_KAZOO)
+                !reads(READ) && !reads(KAZOO_READ_MARKER)
             }),
         }
     }

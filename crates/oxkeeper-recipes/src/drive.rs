@@ -20,7 +20,7 @@ pub async fn drive_until<M: Machine>(
     loop {
         input = match machine.step(input)? {
             Step::Ask(ask) => {
-                let result = carry_out(client, ask, machine.watches_children(), &mut watch).await;
+                let result = execute(client, ask, machine.watches_children(), &mut watch).await;
                 Input::Answer { session: client.session(), result }
             }
             Step::Wait => {
@@ -33,7 +33,7 @@ pub async fn drive_until<M: Machine>(
     }
 }
 
-async fn carry_out(
+async fn execute(
     client: &Client,
     ask: Ask,
     watches_children: bool,

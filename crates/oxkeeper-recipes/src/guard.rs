@@ -25,7 +25,7 @@ pub(crate) struct Line {
 
 /// Our contender. Dropping it deletes its nodes in the background.
 #[derive(Debug)]
-struct Ours {
+struct OwnNode {
     client: Client,
     turn: Turn,
     /// Known once the seat is acquired.
@@ -36,7 +36,7 @@ struct Ours {
 /// The guard of a lock, a semaphore lease or a leadership. Dropping it, on any thread, releases it in the background.
 #[derive(Debug)]
 pub struct Seat {
-    ours: Ours,
+    ours: OwnNode,
     placed: Placed,
     lost: AtomicBool,
 }
@@ -63,7 +63,7 @@ impl Line {
     ) -> Result<Option<Seat>, ClientError> {
         let prefix = protection(&Uuid::new_v4().to_string());
         let turn = Turn::new(&self.dir, &prefix, kind, &self.data, rule);
-        let mut ours = Ours { client: self.client.clone(), turn, node: None, gone: false };
+        let mut ours = OwnNode { client: self.client.clone(), turn, node: None, gone: false };
         let Some(placed) = drive_until(&self.client, &mut ours.turn, deadline).await? else {
             return ours.leave().await.map(|()| None);
         };
@@ -120,7 +120,7 @@ impl Seat {
     }
 }
 
-impl Ours {
+impl OwnNode {
     async fn leave(mut self) -> Result<(), ClientError> {
         drive(&self.client, &mut self.turn.leave()).await?;
         self.gone = true;
@@ -128,7 +128,7 @@ impl Ours {
     }
 }
 
-impl Drop for Ours {
+impl Drop for OwnNode {
     fn drop(&mut self) {
         if self.gone {
             return;

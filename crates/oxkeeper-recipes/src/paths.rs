@@ -26,7 +26,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn paths_are_taken_apart_and_put_together() {
+    fn splits_and_joins_paths() {
         assert_eq!([split("/"), split("/a"), split("/a/b")], [None, Some(("/", "a")), Some(("/a", "b"))]);
         assert_eq!([child("/", "a"), child("/a", "b")], ["/a", "/a/b"]);
         assert_eq!([name("/"), name("/a"), name("/a/b")], ["", "a", "b"]);

@@ -25,7 +25,7 @@ const NO_MYID: &str = "myid could not be determined, will not able to locate cli
 const TO_DYNAMIC: &str = "Client port not found in static config file. Looking in dynamic config file.";
 const NOT_IN_SERVERS: &str = "Client port not found in the server configs";
 const TO_SECURE: &str = "Client port not found. Looking for secureClientPort in the static config.";
-const NOWHERE: &str = "Unable to find either secure or unsecure client port in any configs. Terminating.";
+const NO_CLIENT_PORT: &str = "Unable to find either secure or unsecure client port in any configs. Terminating.";
 
 /// Searches this configuration file. As in ZooKeeper, an unreadable one has no port.
 pub fn find(config: &Path) -> Search {
@@ -43,7 +43,7 @@ pub fn find(config: &Path) -> Search {
         let port = file.value("secureClientPort").and_then(|port| port.parse().ok());
         search.found = port.map(|port| ClientPort { host, port, is_secure: true });
         if search.found.is_none() {
-            search.notes.push(NOWHERE);
+            search.notes.push(NO_CLIENT_PORT);
         }
     }
     search
@@ -96,7 +96,7 @@ mod tests {
         assert_eq!(search(" clientPort = 2181\n"), (at("localhost", 2181, false), vec![]));
         assert_eq!(search("clientPortAddress=::1\nclientPort=2182"), (at("::1", 2182, false), vec![]));
         assert_eq!(search("secureClientPort=2281"), (at("localhost", 2281, true), vec![NO_MYID, TO_SECURE]));
-        assert_eq!(search(""), (None, vec![NO_MYID, TO_SECURE, NOWHERE]));
+        assert_eq!(search(""), (None, vec![NO_MYID, TO_SECURE, NO_CLIENT_PORT]));
 
         std::fs::write(data.join("myid"), "2\n").unwrap();
         let server = |listen: &str| format!("server.1=a:1:2;9\nserver.2=b:2888:3888:participant;{listen}\n");

@@ -81,7 +81,7 @@ mod tests {
     }
 
     #[test]
-    fn silence_ends_and_errors_name_the_address() {
+    fn a_silent_server_times_out_and_errors_name_the_address() {
         let silent = TcpListener::bind("127.0.0.1:0").unwrap();
         let port = silent.local_addr().unwrap().port();
         let error = ask("127.0.0.1", port, &None, "ruok", Duration::from_millis(50)).unwrap_err();

@@ -15,7 +15,7 @@ const SHELLS: &[&str] = &["/bin/bash", "/usr/bin/bash", "/bin/sh"];
 /// Separates the file's own output, the process state and the variables.
 const MARK: &str = "\0\0";
 /// A shell sets them for itself.
-const OF_SHELL: &[&str] = &["_", "SHLVL", "PWD", "OLDPWD", "OXKEEPER_SHELL_FILE", "OXKEEPER_SHELL_TEXT"];
+const SHELL_VARIABLES: &[&str] = &["_", "SHLVL", "PWD", "OLDPWD", "OXKEEPER_SHELL_FILE", "OXKEEPER_SHELL_TEXT"];
 
 /// Returns the variables that the file changes, and applies its `umask`, `ulimit` and `cd` to this process.
 /// An error, or an `exit` in the file, has already been reported.
@@ -64,7 +64,7 @@ fn changes(variables: &str, environment: &Environment) -> Changes {
     let set = set.map(|(name, value)| ((*name).to_owned(), Some((*value).to_owned())));
     let before = std::env::vars_os().filter_map(|(name, _)| name.into_string().ok());
     let gone = before.filter(|name| !now.contains_key(name.as_str())).map(|name| (name, None));
-    set.chain(gone).filter(|(name, _)| !OF_SHELL.contains(&name.as_str())).collect()
+    set.chain(gone).filter(|(name, _)| !SHELL_VARIABLES.contains(&name.as_str())).collect()
 }
 
 /// Without a shell, only `NAME=value` and `export NAME=value` are understood, with `$NAME` in the value. Other lines

@@ -1,7 +1,7 @@
 //! Formats the results of recovery for an operator. The server logs them, and `oxkeeper verify` prints them.
 
 use crate::log::replay::Repeated;
-use crate::recover::RecoveryReport;
+use crate::recovery::startup::RecoveryReport;
 
 /// The severity of a finding.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]

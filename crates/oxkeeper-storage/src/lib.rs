@@ -4,7 +4,7 @@
 //! the simulator.
 //!
 //! - Writing: [`persist`] (log and epochs) and [`snapshot`].
-//! - Reading: [`mod@recover`] at start-up, and [`log::LogReader`] for learners.
+//! - Reading: [`recovery::startup`] at start-up, and [`log::LogReader`] for learners.
 //! - Lost, replaced and foreign data: [`recovery`].
 //! - Maintenance: [`purge`] and [`scrub`].
 
@@ -24,7 +24,6 @@ pub mod persist;
 pub mod purge;
 mod read_only_disk;
 pub mod real_disk;
-pub mod recover;
 pub mod recovery;
 pub mod scrub;
 pub mod snapshot;
@@ -38,8 +37,10 @@ pub use names::{Compression, Dirs};
 pub use overlay_disk::OverlayDisk;
 pub use persist::Persister;
 pub use real_disk::RealDisk;
-pub use recover::{RecoverOptions, Recovered, recover};
 pub use recovery::degraded::recover_member;
+/// The released name. It is not deprecated, because that would also warn about imports of the function.
+pub use recovery::startup as recover;
+pub use recovery::startup::{RecoverOptions, Recovered, recover};
 
 #[doc(hidden)]
 #[allow(deprecated)]

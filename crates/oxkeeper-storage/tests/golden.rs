@@ -4,7 +4,7 @@ use oxkeeper_proto::txn::TxnEntry;
 use oxkeeper_storage::fault_disk::FaultDisk;
 use oxkeeper_storage::log::{LogFileReader, LogOptions, LogWriter, Next, reader::Opened};
 use oxkeeper_storage::names::{SnapshotFile, list_logs, list_snapshots};
-use oxkeeper_storage::recover::Recovered;
+use oxkeeper_storage::recovery::startup::Recovered;
 use oxkeeper_storage::snapshot::{Item, SnapshotOptions, load, read_items, write_frozen};
 use oxkeeper_storage::{Dirs, Disk, RecoverOptions, recover};
 use oxkeeper_tree::TreeOptions;

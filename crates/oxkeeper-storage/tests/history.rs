@@ -6,7 +6,7 @@ use oxkeeper_storage::fault_disk::FaultDisk;
 use oxkeeper_storage::log::truncate::truncate_history;
 use oxkeeper_storage::log::{LogOptions, LogReader, LogWriter, format};
 use oxkeeper_storage::names::list_logs;
-use oxkeeper_storage::recover::Recovered;
+use oxkeeper_storage::recovery::startup::Recovered;
 use oxkeeper_storage::snapshot::{SnapshotOptions, write_frozen};
 use oxkeeper_storage::{Dirs, Disk, Persister, RecoverOptions, StorageResult, recover};
 use oxkeeper_tree::Tree;

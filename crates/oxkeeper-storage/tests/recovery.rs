@@ -8,7 +8,7 @@ use oxkeeper_storage::fault_disk::{Fault, Loss};
 use oxkeeper_storage::log::LogReader;
 use oxkeeper_storage::names::{ACCEPTED_EPOCH, CURRENT_EPOCH, list_logs, list_snapshots};
 use oxkeeper_storage::purge::purge;
-use oxkeeper_storage::recover::{Epochs, Recent, Recovered};
+use oxkeeper_storage::recovery::startup::{Epochs, Recent, Recovered};
 use oxkeeper_storage::{Compression, Dirs, Disk, Persister, StorageError};
 use oxkeeper_tree::Tree;
 use oxkeeper_types::acl::open_acl;

@@ -160,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn properties_of_zookeepers_clients_are_obeyed() {
+    fn zookeeper_client_properties_apply() {
         let options = of(&[
             ("zookeeper.ssl.keyStore.location", "/a/key.store"),
             ("zookeeper.ssl.keyStore.password", "secret"),

@@ -26,7 +26,7 @@ use std::sync::{Arc, Mutex, OnceLock, PoisonError, RwLock};
 use std::time::{Duration, Instant};
 
 /// The interval between checks for changed files.
-pub(crate) const LOOK_PAUSE: Duration = Duration::from_secs(1);
+pub(crate) const RELOAD_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Whether files that change are read again.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -269,7 +269,7 @@ impl Context {
         if let Some(watch) = &self.watch
             // Skip the check if another thread is making it.
             && let Ok(mut watch) = watch.try_lock()
-            && watch.looked.elapsed() >= LOOK_PAUSE
+            && watch.looked.elapsed() >= RELOAD_INTERVAL
         {
             self.look(&mut watch);
         }

@@ -194,7 +194,7 @@ impl Stream {
     }
     /// Waits up to `patience` for the handshake to complete.
     pub fn finish_handshake(&self, patience: Duration) -> io::Result<()> {
-        self.patiently(true, patience, PollFlags::IN, || self.settle(&mut self.session()).map(|_| ())).map_err(
+        self.retry_blocking(true, patience, PollFlags::IN, || self.settle(&mut self.session()).map(|_| ())).map_err(
             |error| match error.kind() {
                 ErrorKind::WouldBlock => io::Error::new(ErrorKind::TimedOut, "the TLS handshake timed out"),
                 _ => error,
@@ -204,7 +204,7 @@ impl Stream {
 
     /// Reads. Without input it blocks if `waits`, and otherwise fails with `WouldBlock`.
     pub fn receive(&self, into: &mut [u8], waits: bool) -> io::Result<usize> {
-        self.patiently(waits, timeout(&self.read_timeout), PollFlags::IN, || self.read_now(into))
+        self.retry_blocking(waits, timeout(&self.read_timeout), PollFlags::IN, || self.read_now(into))
     }
     /// Writes as much as possible without blocking.
     pub fn send_now(&self, bytes: &[u8]) -> io::Result<usize> {
@@ -230,12 +230,12 @@ impl Stream {
     /// Shuts the connection down. Sends close_notify unless a record is partly sent.
     pub fn shutdown(&self, how: Shutdown) -> io::Result<()> {
         if how != Shutdown::Read {
-            self.say_goodbye();
+            self.send_close_notify();
         }
         self.socket.shutdown(how)
     }
 
-    fn say_goodbye(&self) {
+    fn send_close_notify(&self) {
         if self.stage() != Stage::Secured {
             return;
         }
@@ -419,7 +419,7 @@ impl Stream {
 
     // Blocking
 
-    fn patiently<T>(
+    fn retry_blocking<T>(
         &self,
         waits: bool,
         patience: Duration,
@@ -472,7 +472,7 @@ impl Read for &Stream {
 impl Write for &Stream {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         let waits = !self.nonblocking.load(Ordering::Relaxed);
-        self.patiently(waits, timeout(&self.write_timeout), PollFlags::OUT, || self.write_now(bytes))
+        self.retry_blocking(waits, timeout(&self.write_timeout), PollFlags::OUT, || self.write_now(bytes))
     }
     fn flush(&mut self) -> io::Result<()> {
         Ok(())
@@ -481,7 +481,7 @@ impl Write for &Stream {
 
 impl Drop for Stream {
     fn drop(&mut self) {
-        self.say_goodbye();
+        self.send_close_notify();
     }
 }
 

@@ -38,7 +38,7 @@ fn a_key_and_its_certificates_are_found_in_every_form() {
 /// TLS 1.2 and 1.3 prove possession of the key in different ways.
 #[test]
 fn certificates_of_version_1_are_taken_from_a_known_issuer() {
-    const PATIENCE: Duration = Duration::from_secs(60);
+    const TIMEOUT: Duration = Duration::from_secs(60);
     for (version, issuer, is_taken) in
         [("TLSv1.2", "ca.pem", true), ("TLSv1.3", "ca.pem", true), ("TLSv1.3", "subject-plain.pem", false)]
     {
@@ -52,8 +52,8 @@ fn certificates_of_version_1_are_taken_from_a_known_issuer() {
         let socket = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
         let client = Stream::connect(socket, &client, "localhost", None).unwrap();
         let server = Stream::accept(listener.accept().unwrap().0, &server, false);
-        let client = std::thread::spawn(move || client.finish_handshake(PATIENCE));
-        let taken = server.finish_handshake(PATIENCE);
+        let client = std::thread::spawn(move || client.finish_handshake(TIMEOUT));
+        let taken = server.finish_handshake(TIMEOUT);
         assert_eq!(taken.is_ok(), is_taken, "{version}, {issuer}: {taken:?}");
         assert!(client.join().unwrap().is_ok() || !is_taken, "{version}");
     }

@@ -7,7 +7,7 @@
 use crate::console::{self, Console, Outcome, Stopped};
 use crate::java::dates::Dates;
 use oxkeeper_storage::purge::{KEEP_MIN, surplus};
-use oxkeeper_storage::recover::refuse_mixed_dirs;
+use oxkeeper_storage::recovery::startup::refuse_mixed_dirs;
 use oxkeeper_storage::{Dirs, Disk, RealDisk};
 use std::path::Path;
 use std::process::ExitCode;

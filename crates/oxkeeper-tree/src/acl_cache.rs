@@ -164,7 +164,7 @@ mod tests {
     }
 
     #[test]
-    fn the_open_list_is_always_there() {
+    fn the_open_acl_is_always_cached() {
         let mut cache = AclCache::new(1);
         assert_eq!(cache.intern(&open_acl()), OPEN);
         cache.release(OPEN);

@@ -210,7 +210,7 @@ impl Tree {
 
     /// Records that a slot was empty when the images were frozen.
     #[inline]
-    pub(crate) fn note_born_for_images(&mut self, id: NodeId) {
+    pub(crate) fn note_created_for_images(&mut self, id: NodeId) {
         for image in &mut self.images {
             image.save(id.0, || Saved::Absent);
         }

@@ -314,7 +314,7 @@ impl Tree {
             content_crc: content_crc.0,
         }));
         self.content_bytes += content_bytes(&self.record(id).content);
-        self.note_born_for_images(id);
+        self.note_created_for_images(id);
         self.note_created_for_views(id);
         if Extension::is_needed(stat) {
             let extension = self.extension_mut(id);

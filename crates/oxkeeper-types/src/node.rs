@@ -187,7 +187,7 @@ mod tests {
     }
 
     #[test]
-    fn nodes_of_release_353_are_read_where_that_is_asked_for() {
+    fn ttl_nodes_of_release_353_are_read_when_enabled() {
         let raw = 0x8000_0000_0000_0005_u64 as i64;
         let emulating = OwnerRules { emulate_353_ttl: true, ..EXTENDED };
         assert_eq!(Owner::from_raw(raw, emulating), Ok(Owner::Ttl { ttl_ms: 5 }));

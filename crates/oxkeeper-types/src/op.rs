@@ -109,7 +109,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_number_leads_back_to_its_op() {
+    fn op_codes_round_trip() {
         for &op in OpCode::ALL {
             assert_eq!(OpCode::from_number(op.number()), Some(op));
             assert!(!(op.is_read() && op.is_write()), "{op:?} is both a read and a write");

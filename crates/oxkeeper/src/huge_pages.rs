@@ -25,7 +25,7 @@ const GROWTH: u64 = 8 << 20;
 const UNUSED_PART: usize = 4;
 /// Huge pages per call. The call does not report which ones failed and may stop at the first failure, so its whole range is
 /// retried.
-const AT_ONCE: usize = 16;
+const BATCH_PAGES: usize = 16;
 /// Bytes of `pagemap` for one page.
 const ENTRY: usize = 8;
 /// `libc` lacks this constant for musl.
@@ -118,7 +118,7 @@ impl Heap {
                 if self.pages_in_use(start)? < pages - pages / UNUSED_PART {
                     self.done.remove(&start);
                 } else if !self.done.contains(&start) {
-                    if run.end != start || run.len() >= AT_ONCE * huge {
+                    if run.end != start || run.len() >= BATCH_PAGES * huge {
                         self.collapsed(std::mem::replace(&mut run, start..start));
                     }
                     run.end = start + huge;
@@ -181,7 +181,7 @@ mod tests {
     }
 
     #[test]
-    fn anonymous_mappings_are_picked_out() {
+    fn finds_anonymous_mappings() {
         let maps = "00400000-00800000 r-xp 00000000 fe:00 4711 /usr/bin/oxkeeper\n\
                     01000000-01021000 rw-p 00000000 00:00 0 [heap]\n\
                     7f0000000000-7f0040000000 rw-p 00000000 00:00 0 \n\

@@ -21,7 +21,7 @@ const PROGRAMS: &[(&str, Program)] = &[
 ];
 
 /// Names that exist only in container images.
-const OF_IMAGES: &[(&str, Program)] = &[
+const IMAGE_PROGRAMS: &[(&str, Program)] = &[
     ("docker-entrypoint.sh", |words| container::run(words, &in_images())),
     ("entrypoint.sh", |words| container::run_bitnami(words, &in_images())),
     ("run.sh", |words| container::run_server(words, &in_images())),
@@ -35,14 +35,14 @@ pub fn all() -> Vec<&'static str> {
 
 /// The names that an image's command may use.
 fn in_images() -> Vec<&'static str> {
-    PROGRAMS.iter().chain(OF_IMAGES).map(|(name, _)| *name).collect()
+    PROGRAMS.iter().chain(IMAGE_PROGRAMS).map(|(name, _)| *name).collect()
 }
 
 /// Runs the program that the first argument names. `None` if it is not one of these names.
 pub fn run(mut words: impl Iterator<Item = OsString>) -> Option<ExitCode> {
     let called = words.next()?;
     let name = std::path::Path::new(&called).file_name()?.to_str()?;
-    let (_, program) = PROGRAMS.iter().chain(OF_IMAGES).find(|(known, _)| *known == name)?;
+    let (_, program) = PROGRAMS.iter().chain(IMAGE_PROGRAMS).find(|(known, _)| *known == name)?;
     let Ok(words) = words.map(OsString::into_string).collect() else {
         eprintln!("{name}: an argument is not valid UTF-8");
         return Some(ExitCode::FAILURE);

@@ -88,7 +88,7 @@ fn wave(port: u16, number: usize) {
     let mut open: Vec<TcpStream> = Vec::new();
     for index in 0..PER_WAVE {
         let mut socket = connected(port);
-        socket.set_read_timeout(Some(PATIENCE)).unwrap();
+        socket.set_read_timeout(Some(TIMEOUT)).unwrap();
         let (bytes, ends) = bad((number + index) % KINDS, &mut random);
         // The server may have closed it before everything is sent.
         let _ = socket.write_all(&bytes);

@@ -36,12 +36,12 @@ fn an_unresponsive_peer_that_reports_a_status_is_probed_with_a_status_request() 
     Greeting { server: leader, addresses: vec!["127.0.0.1:1".into()] }.write(&mut bytes);
     status::add_to_frame(&vote, &MemberStatus::new(3, Position { zxid: Zxid::ZERO, digest: 0 }), &mut bytes);
     let mut socket = TcpStream::connect(("127.0.0.1", trio.peer_port(1, true))).unwrap();
-    socket.set_read_timeout(Some(PATIENCE)).unwrap();
+    socket.set_read_timeout(Some(TIMEOUT)).unwrap();
     socket.write_all(&bytes).unwrap();
 
     let (started, mut requests) = (Instant::now(), 0);
     while let Some(body) = read_body(&mut socket) {
-        assert!(started.elapsed() < PATIENCE, "the connection stays open");
+        assert!(started.elapsed() < TIMEOUT, "the connection stays open");
         match status::read_frame(&body) {
             Some((_, wants_response)) => requests += usize::from(wants_response),
             None => assert_eq!(Notification::read(&body).unwrap().unwrap().leader, ServerId(1)),

@@ -308,7 +308,7 @@ fn a_read_only_server_rejoins_and_catches_up() {
     trio.signal(alone, 19);
     trio.start_again(leader);
     trio.start_again(other);
-    let writer = connect(trio.port(leader), Options { connect_timeout: PATIENCE, ..Options::default() }).unwrap();
+    let writer = connect(trio.port(leader), Options { connect_timeout: TIMEOUT, ..Options::default() }).unwrap();
     writer.set("/a", b"new", -1).unwrap();
     writer.create("/b", b"", CreateMode::Persistent).unwrap();
     trio.signal(alone, 18);

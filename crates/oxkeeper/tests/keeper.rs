@@ -358,7 +358,7 @@ async fn the_rust_client_gives_the_same_results_with_and_without_the_extensions(
         wire.ok(multi(MULTI, [create("/app", b"", 0), create("/keeper", b"", 0), create(FLAGS, &F220, 0)]));
         let proxy = Proxy::to(server.port);
         let client = oxkeeper_client::Client::builder()
-            .connect_timeout(PATIENCE)
+            .connect_timeout(TIMEOUT)
             .connect(&format!("{}/app", proxy.address()))
             .await
             .unwrap();

@@ -42,7 +42,7 @@ async fn both_clients_log_in_again_after_a_restart() {
     let _server = Single::start(&config);
     retry(|| reader.get("/own")).await.unwrap();
     eventually("the blocking client writes", || writer.set("/own", "new", -1).is_ok());
-    while !matches!(tokio::time::timeout(PATIENCE, changes.next()).await.unwrap().unwrap(), Watched::Event(_)) {}
+    while !matches!(tokio::time::timeout(TIMEOUT, changes.next()).await.unwrap().unwrap(), Watched::Event(_)) {}
     assert_eq!(reader.get("/own").await.unwrap().0, b"new");
 
     let wrong = Login::digest("ann", "wrong");
@@ -81,7 +81,7 @@ fn the_shell_logs_in_by_option_properties_variable_or_prompt() {
     let output = command.args(["--login", "ann", "whoami"]).env("OXKEEPER_PASSWORD", "hunter2").output().unwrap();
     assert!(output.status.success(), "{output:?}");
     command.env_remove("OXKEEPER_PASSWORD");
-    let mut terminal = rexpect::session::spawn_command(command, Some(PATIENCE.as_millis() as u64)).unwrap();
+    let mut terminal = rexpect::session::spawn_command(command, Some(TIMEOUT.as_millis() as u64)).unwrap();
     terminal.exp_string("Password for ann: ").unwrap();
     terminal.send_line("hunter2").unwrap();
     terminal.exp_string("sasl: ann").unwrap();

@@ -39,7 +39,7 @@ fn assert_relayed(trio: &Trio) {
 /// Whether a plaintext, unauthenticated observer gets LEADERINFO.
 fn admits_anonymous(port: u16) -> bool {
     let mut socket = TcpStream::connect(("127.0.0.1", port)).unwrap();
-    socket.set_read_timeout(Some(PATIENCE)).unwrap();
+    socket.set_read_timeout(Some(TIMEOUT)).unwrap();
     let (mut hello, mut kind) = (Vec::new(), [0; 4]);
     Packet::ObserverInfo { accepted_epoch: Epoch(0), info: info(9) }.write(&mut hello);
     socket.write_all(&hello).unwrap();

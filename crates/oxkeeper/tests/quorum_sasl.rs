@@ -46,7 +46,7 @@ fn greeting(trio: &Trio, id: usize) -> Vec<u8> {
 
 fn send(port: u16, bytes: &[u8]) -> TcpStream {
     let mut socket = TcpStream::connect(("127.0.0.1", port)).unwrap();
-    socket.set_read_timeout(Some(PATIENCE)).unwrap();
+    socket.set_read_timeout(Some(TIMEOUT)).unwrap();
     socket.write_all(bytes).unwrap();
     socket
 }

@@ -30,7 +30,7 @@ fn systemd_is_notified_of_readiness_and_shutdown() {
     let scratch = Scratch::new("notify");
     let path = scratch.0.join("notify");
     let supervisor = UnixDatagram::bind(&path).unwrap();
-    supervisor.set_read_timeout(Some(PATIENCE)).unwrap();
+    supervisor.set_read_timeout(Some(TIMEOUT)).unwrap();
     let heard = || {
         let mut text = [0; 64];
         let length = supervisor.recv(&mut text).unwrap();

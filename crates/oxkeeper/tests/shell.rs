@@ -125,7 +125,7 @@ impl Open {
     }
     fn wait_for(&self, part: &str) {
         loop {
-            let line = self.printed.recv_timeout(PATIENCE).unwrap_or_else(|_| panic!("'{part}' is not printed"));
+            let line = self.printed.recv_timeout(TIMEOUT).unwrap_or_else(|_| panic!("'{part}' is not printed"));
             if line.contains(part) {
                 return;
             }

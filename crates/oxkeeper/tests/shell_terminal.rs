@@ -1,7 +1,7 @@
 //! The shell on a terminal: completion, history, keys, colours, confirmations, and a node with many children.
 
 use crate::processes::shell::{run, shell};
-use crate::processes::{PATIENCE, Scratch, Single};
+use crate::processes::{Scratch, Single, TIMEOUT};
 use oxkeeper_client::CreateMode;
 use rexpect::session::{PtySession, spawn_command};
 use std::process::Command;
@@ -20,7 +20,7 @@ struct Terminal(PtySession);
 
 impl Terminal {
     fn start(command: Command) -> Terminal {
-        let mut terminal = Terminal(spawn_command(command, Some(PATIENCE.as_millis() as u64)).unwrap());
+        let mut terminal = Terminal(spawn_command(command, Some(TIMEOUT.as_millis() as u64)).unwrap());
         terminal.sees("Ctrl-D exits.");
         terminal.sees("(CONNECTED) 0] ");
         terminal
@@ -115,7 +115,7 @@ fn colours_are_for_terminals_that_want_them() {
     let has_colours = |text: &str| (31..=36).any(|colour| text.contains(&format!("\x1b[{colour}m")));
     let mut command = shell(server.port, &scratch.0);
     command.env_remove("NO_COLOR");
-    let mut terminal = Terminal(spawn_command(command, Some(PATIENCE.as_millis() as u64)).unwrap());
+    let mut terminal = Terminal(spawn_command(command, Some(TIMEOUT.as_millis() as u64)).unwrap());
     terminal.sees("\x1b[34m[zk: ");
     terminal.types("\x04");
     terminal.ends();
@@ -146,7 +146,7 @@ fn nothing_waits_for_a_large_directory() {
 
     // Typing never waits for the names to load.
     let mut terminal = Terminal::start(shell(server.port, &scratch.0));
-    let end = Instant::now() + PATIENCE;
+    let end = Instant::now() + TIMEOUT;
     loop {
         terminal.types("get /large/on\t\r");
         let (_, answer) = terminal.0.exp_regex("Node does not exist|special data").unwrap();

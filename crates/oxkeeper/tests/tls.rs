@@ -64,18 +64,18 @@ fn run(words: &[&str], flags: &str) -> (i32, String, String) {
 async fn the_async_client_gets_its_certificates_identity_and_transfers_large_data() {
     let secured = Secured::start("tls-client", "");
     let tls = Tls::new(trusted(), own()).unwrap();
-    let client = Client::builder().connect_timeout(PATIENCE).transport(tls).connect(&secured.host()).await.unwrap();
+    let client = Client::builder().connect_timeout(TIMEOUT).transport(tls).connect(&secured.host()).await.unwrap();
     let ids = client.who_am_i().await.unwrap();
     assert!(ids.iter().any(|id| id.scheme == "x509" && id.id.starts_with("CN=member")), "{ids:?}");
     let data = vec![b'x'; 900_000];
     // More than a socket buffer holds.
     let created: Vec<_> = (0..20).map(|n| client.create(&format!("/{n}"), &data, CreateMode::Persistent)).collect();
     for created in created {
-        timeout(PATIENCE, created).await.unwrap().unwrap();
+        timeout(TIMEOUT, created).await.unwrap().unwrap();
     }
     let read: Vec<_> = (0..20).map(|n| client.get(&format!("/{n}"))).collect();
     for read in read {
-        assert!(timeout(PATIENCE, read).await.unwrap().unwrap().0 == data);
+        assert!(timeout(TIMEOUT, read).await.unwrap().unwrap().0 == data);
     }
     client.close().await.unwrap();
 }
@@ -86,7 +86,7 @@ async fn an_untrusted_or_misnamed_server_is_refused() {
     let port = secured.server.port;
     let refusal = async |tls: Result<Tls, TlsError>, host: String| {
         let client = Client::builder().impatient().transport(tls.unwrap()).start(&host.parse().unwrap()).unwrap();
-        match timeout(PATIENCE, client.exists("/")).await.unwrap() {
+        match timeout(TIMEOUT, client.exists("/")).await.unwrap() {
             Err(ClientError::Unreachable { last, .. }) => last,
             other => panic!("{host}: {other:?}"),
         }
@@ -104,7 +104,7 @@ async fn an_untrusted_or_misnamed_server_is_refused() {
 fn the_blocking_client_supports_tls_and_prepared_settings() {
     let secured = Secured::start("tls-blocking", "ssl.clientAuth=want");
     let connect = |tls: Tls| {
-        let options = blocking::Options { connector: Arc::new(tls), connect_timeout: PATIENCE, ..Default::default() };
+        let options = blocking::Options { connector: Arc::new(tls), connect_timeout: TIMEOUT, ..Default::default() };
         blocking::Client::connect(&secured.host(), options).unwrap()
     };
     let client = connect(Tls::new(trusted(), own()).unwrap());
@@ -199,7 +199,7 @@ fn each_response_has_its_own_tls_record() {
     let options = Options { trust_store: Some(trusted()), key_store: own(), ..Options::new("") };
     let config = Context::for_client(options, Reload::Never).unwrap().client(None);
     let socket = std::net::TcpStream::connect(("127.0.0.1", secured.server.port)).unwrap();
-    socket.set_read_timeout(Some(PATIENCE)).unwrap();
+    socket.set_read_timeout(Some(TIMEOUT)).unwrap();
     let connection = rustls::ClientConnection::new(config, "localhost".try_into().unwrap()).unwrap();
     let mut stream = rustls::StreamOwned::new(connection, socket);
     let (connect, ping) = ([44, 0, 0, 0, 40_000, 0, 0, 16, 0, 0, 0, 0], [8, -2, 11]);
@@ -249,7 +249,7 @@ async fn an_ensemble_runs_from_a_kubernetes_secret() {
     trio.wait_for_leader(3);
     let tls = Tls::new(StoreFile::new(&secret.0), Some(StoreFile::new(&secret.0))).unwrap();
     let servers = ports.iter().map(|port| format!("localhost:{port}")).collect::<Vec<_>>().join(",");
-    let client = Client::builder().connect_timeout(PATIENCE).transport(tls).connect(&servers).await.unwrap();
+    let client = Client::builder().connect_timeout(TIMEOUT).transport(tls).connect(&servers).await.unwrap();
     client.create("/a", "", CreateMode::Persistent).await.unwrap();
     client.close().await.unwrap();
     trio.stop();

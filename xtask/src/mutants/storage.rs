@@ -85,7 +85,7 @@ pub const MUTANTS: &[Mutant] = &[
         what: "the log that a leader's snapshot has replaced is taken for history where it was not removed in time",
         like: "seeds 2676, 2808, 7541",
         edits: &[
-            ("storage/src/recover.rs", "report.log.last_logged.is_some_and(|last| last < after)", "false"),
+            ("storage/src/recovery/startup.rs", "report.log.last_logged.is_some_and(|last| last < after)", "false"),
             (
                 "storage/src/log/order.rs",
                 "last.epoch() != next.epoch() && snapshots.iter().any(|snapshot| last < *snapshot && *snapshot < next)",
@@ -97,7 +97,11 @@ pub const MUTANTS: &[Mutant] = &[
         name: "half-synced-refused",
         what: "a start refuses the history of an epoch that was promised and is not current yet",
         like: "seeds 86, 1025",
-        edits: &[("storage/src/recover.rs", "promised.is_some_and(|promised| promised >= last.epoch())", "false")],
+        edits: &[(
+            "storage/src/recovery/startup.rs",
+            "promised.is_some_and(|promised| promised >= last.epoch())",
+            "false",
+        )],
     },
     Mutant {
         name: "epoch-not-synced",

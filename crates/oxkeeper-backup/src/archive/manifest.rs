@@ -34,7 +34,7 @@ pub struct Manifest {
 
 /// Which history a segment belongs to. Version 0.1.0 recorded neither field.
 #[derive(Clone, Copy, Default, Serialize, Deserialize)]
-pub struct History {
+pub struct SegmentOrigin {
     /// Counts up whenever the server's data does not provably continue the previous segment, as after a restore.
     pub number: u32,
     /// The last one that the server reported. ZooKeeper has none.
@@ -58,7 +58,7 @@ pub struct Segment {
     /// The timestamp of transaction `last_zxid`, if it was seen. It tells histories apart where digests are disabled.
     pub last_txn_ms: Option<Time>,
     #[serde(default)]
-    pub history: History,
+    pub history: SegmentOrigin,
     pub snapshot: FileEntry,
     pub log: Option<FileEntry>,
 }

@@ -1,7 +1,7 @@
 //! Writes the newest segment. A thread writes its snapshot, so that transactions never queue up on the leader meanwhile.
 
 use super::checksum::{self, Hasher};
-use super::manifest::{FileEntry, History, Segment};
+use super::manifest::{FileEntry, Segment, SegmentOrigin};
 use crate::console::Progress;
 use crate::error::{Result, cannot, fatal};
 use crate::time::Time;
@@ -61,7 +61,7 @@ pub struct SegmentWriter {
 
 impl SegmentWriter {
     /// Starts a segment with a snapshot of `tree`, which is the state at `time`.
-    pub fn start(dir: &Path, tree: SharedTree, time: Time, history: History) -> Result<SegmentWriter> {
+    pub fn start(dir: &Path, tree: SharedTree, time: Time, history: SegmentOrigin) -> Result<SegmentWriter> {
         let mut locked = tree.lock();
         let (image, zxid, digest) = (locked.freeze(), locked.last_processed(), locked.digest());
         drop(locked);

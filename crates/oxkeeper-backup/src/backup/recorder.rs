@@ -2,7 +2,7 @@
 
 use super::report::Reporter;
 use super::witness::{Evidence, Witness, has_earlier_node};
-use crate::archive::manifest::{History, Segment};
+use crate::archive::manifest::{Segment, SegmentOrigin};
 use crate::archive::segment_writer::{SegmentWriter, SharedTree};
 use crate::archive::{Archive, replay};
 use crate::console::{Progress, note};
@@ -248,7 +248,7 @@ impl<'a> Recorder<'a> {
     fn start_from_snapshot(&mut self, stream: &mut dyn Stream) -> Result<SegmentWriter> {
         let (mut tree, time) = self.receive_tree(stream)?;
         self.authorise.take().map_or(Ok(()), |authorise| authorise(&tree))?;
-        let (kinship, mut history) = (self.kinship(stream)?, History::default());
+        let (kinship, mut history) = (self.kinship(stream)?, SegmentOrigin::default());
         if let Some(newest) = self.archive.newest().cloned() {
             let (last, zxid) = (newest.last_zxid, tree.last_processed());
             let evidence = self.witness.as_ref().map_or(Evidence::Inconclusive, |witness| witness.compare(&tree));

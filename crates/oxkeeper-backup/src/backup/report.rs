@@ -1,7 +1,7 @@
 //! Reports what an archive can restore: during a backup, and for `--status` and `--verify`.
 
 use super::metrics::MetricsFile;
-use crate::archive::manifest::{History, Segment};
+use crate::archive::manifest::{Segment, SegmentOrigin};
 use crate::archive::{Archive, checksum, replay};
 use crate::console::{note, print};
 use crate::error::{Result, fatal};
@@ -72,7 +72,7 @@ pub fn inspect(dir: &Path, verify: bool, max_lag: Option<Duration>, json: bool) 
         }
         let bytes = segment.files().map(|file| file.bytes).fold(0, u64::saturating_add);
         let after_gap = previous.is_some_and(|previous| previous.last_zxid != first_zxid);
-        let History { number, identity } = &segment.history;
+        let SegmentOrigin { number, identity } = &segment.history;
         let is_new_history = previous.replace(segment).is_some_and(|previous| previous.history.number != *number);
         let intact = (verify || error.is_some()).then_some(error.is_none());
         if json {

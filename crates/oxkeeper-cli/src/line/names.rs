@@ -8,7 +8,7 @@ use tokio::runtime::Handle;
 use tokio::time::timeout;
 
 /// How long a key press waits for a listing.
-const PATIENCE: Duration = Duration::from_millis(400);
+const QUERY_TIMEOUT: Duration = Duration::from_millis(400);
 /// The number of cached listings.
 const KEPT: usize = 8;
 
@@ -46,12 +46,12 @@ impl Names {
         let (names, path) = (self.clone(), path.to_owned());
         // The request continues after the wait times out.
         let asked = self.runtime.spawn(async move { names.ask(path).await });
-        self.runtime.block_on(async { timeout(PATIENCE, asked).await }).ok()?.ok()?
+        self.runtime.block_on(async { timeout(QUERY_TIMEOUT, asked).await }).ok()?.ok()?
     }
 
     /// Whether a node has children, if that is known in time.
     pub fn has_children(&self, path: &str) -> bool {
-        let stat = self.runtime.block_on(async { timeout(PATIENCE, self.client.exists(path)).await });
+        let stat = self.runtime.block_on(async { timeout(QUERY_TIMEOUT, self.client.exists(path)).await });
         matches!(stat, Ok(Ok(Some(stat))) if stat.num_children > 0)
     }
 

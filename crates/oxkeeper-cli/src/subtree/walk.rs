@@ -73,7 +73,7 @@ enum Item {
     },
 }
 
-struct Wanted {
+struct Planned {
     /// In the part of the queue that is filled up.
     at: usize,
     path: String,
@@ -81,7 +81,7 @@ struct Wanted {
     is_last: bool,
 }
 
-struct Asked {
+struct Requests {
     stat: Option<Request<Option<Stat>>>,
     data: Option<Request<(Vec<u8>, Stat)>>,
     acl: Option<Request<(Vec<Acl>, Stat)>>,
@@ -175,7 +175,7 @@ impl Walk {
         let window = self.queue.len().min(READY_MAX);
         let mut front: Vec<Item> = self.queue.drain(..window).collect();
         let wanted = self.wanted(&mut front);
-        let asked: Vec<Asked> = wanted.iter().map(|wanted| self.ask(&wanted.path)).collect();
+        let asked: Vec<Requests> = wanted.iter().map(|wanted| self.ask(&wanted.path)).collect();
         let (mut filled, mut front) = (Vec::new(), front.into_iter().enumerate().peekable());
         let mut largest = 1;
         for (wanted, asked) in wanted.into_iter().zip(asked) {
@@ -202,7 +202,7 @@ impl Walk {
     }
 
     /// Takes names out of the queue, as many as there is room for and at least one.
-    fn wanted(&self, front: &mut [Item]) -> Vec<Wanted> {
+    fn wanted(&self, front: &mut [Item]) -> Vec<Planned> {
         let (mut ready, mut bytes) = (0, 0);
         for item in &*front {
             if let Item::Ready(node) = item {
@@ -216,14 +216,14 @@ impl Walk {
             while wanted.len() < room
                 && let Some(name) = names.pop()
             {
-                wanted.push(Wanted { at, path: paths::join(parent, &name), depth: *depth, is_last: names.is_empty() });
+                wanted.push(Planned { at, path: paths::join(parent, &name), depth: *depth, is_last: names.is_empty() });
             }
         }
         wanted
     }
 
-    fn ask(&self, path: &str) -> Asked {
-        Asked {
+    fn ask(&self, path: &str) -> Requests {
+        Requests {
             stat: (!self.reads.data).then(|| self.client.exists(path)),
             data: self.reads.data.then(|| self.client.get(path)),
             acl: self.reads.acl.then(|| self.client.get_acl(path)),
@@ -231,8 +231,8 @@ impl Walk {
     }
 
     /// `None` if the node has been deleted meanwhile.
-    async fn node(&mut self, wanted: Wanted, asked: Asked) -> Result<Option<Node>, ClientError> {
-        let Wanted { path, depth, is_last, .. } = wanted;
+    async fn node(&mut self, wanted: Planned, asked: Requests) -> Result<Option<Node>, ClientError> {
+        let Planned { path, depth, is_last, .. } = wanted;
         let (data, acl) = (Vec::new(), Vec::new());
         let mut node = Node { path, depth, is_last, is_denied: false, stat: Stat::default(), data, acl };
         match fill(&self.client, &mut node, asked).await {
@@ -263,7 +263,7 @@ impl Walk {
 }
 
 /// Stores the responses in `node`.
-async fn fill(client: &Client, node: &mut Node, asked: Asked) -> Result<(), ClientError> {
+async fn fill(client: &Client, node: &mut Node, asked: Requests) -> Result<(), ClientError> {
     let path = &node.path;
     if let Some(request) = asked.data {
         (node.data, node.stat) = answered(request, || client.get(path)).await?;

@@ -55,7 +55,7 @@ pub async fn run(
             None => {
                 let Some(server) = next_server(&shared, &mut source, limit).await else { return };
                 let (host, port) = &server;
-                let Some(found) = attend(&shared, within(limit, transport.addresses(host, *port))).await else {
+                let Some(found) = unless_closed(&shared, within(limit, transport.addresses(host, *port))).await else {
                     return;
                 };
                 found
@@ -65,18 +65,20 @@ pub async fn run(
         };
         let failure = match target {
             Err(why) => Some(why),
-            Ok(target) => match attend(&shared, open(&shared, &target, &*transport, login.as_deref(), limit)).await {
-                None => return,
-                Some(Err(error)) => addresses.failed(&target, &error).then(|| format!("{target}: {error}")),
-                Some(Ok(connection)) => {
-                    let served = serve(&shared, connection, &target.to_string(), source.hosts(), &transport).await;
-                    if served.had_session {
-                        source.hosts().connected();
-                        addresses.restart(&target, served.better);
+            Ok(target) => {
+                match unless_closed(&shared, open(&shared, &target, &*transport, login.as_deref(), limit)).await {
+                    None => return,
+                    Some(Err(error)) => addresses.failed(&target, &error).then(|| format!("{target}: {error}")),
+                    Some(Ok(connection)) => {
+                        let served = serve(&shared, connection, &target.to_string(), source.hosts(), &transport).await;
+                        if served.had_session {
+                            source.hosts().connected();
+                            addresses.restart(&target, served.better);
+                        }
+                        Some(format!("{target}: {}", served.why))
                     }
-                    Some(format!("{target}: {}", served.why))
                 }
-            },
+            }
         };
         if let Some(failure) = failure {
             shared.lock().last_failure = failure;
@@ -97,7 +99,7 @@ pub async fn run(
 /// Picks the next server, backing off between rounds. Returns `None` once the session has ended.
 async fn next_server(shared: &Shared, source: &mut Source, limit: Duration) -> Option<Server> {
     loop {
-        let next = attend(shared, source.next(limit)).await?;
+        let next = unless_closed(shared, source.next(limit)).await?;
         let pause_ms = next.as_ref().map_or(LOOKUP_PAUSE_MS, |(_, pause_ms)| *pause_ms);
         if pause_ms > 0 && shared.lock().session.is_closing() {
             // No server is available to receive the close.
@@ -108,7 +110,7 @@ async fn next_server(shared: &Shared, source: &mut Source, limit: Duration) -> O
             shared.lock().last_failure.clone_from(why);
             shared.on_unreachable();
         }
-        attend(shared, sleep(jitter(pause_ms))).await?;
+        unless_closed(shared, sleep(jitter(pause_ms))).await?;
         if let Ok((server, _)) = next {
             return Some(server);
         }
@@ -155,7 +157,7 @@ fn jitter(pause_ms: i64) -> Duration {
 }
 
 /// Runs `what` while disconnected, and times out waiting requests meanwhile. Returns `None` if the session ends first.
-async fn attend<T>(shared: &Shared, what: impl Future<Output = T>) -> Option<T> {
+async fn unless_closed<T>(shared: &Shared, what: impl Future<Output = T>) -> Option<T> {
     tokio::pin!(what);
     let mut tick = interval(Duration::from_millis(TICK_MS_MAX as u64));
     while !shared.lock().session.state().is_final() {

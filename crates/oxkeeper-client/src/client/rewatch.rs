@@ -45,10 +45,10 @@ pub async fn start(
 
 /// The watched children by name. Dropping a sender stops that child's task.
 type Followed = BTreeMap<String, watch::Sender<()>>;
-type Growing<'a> = Pin<Box<dyn Future<Output = Result<(Look, Followed), ClientError>> + Send + 'a>>;
+type Registering<'a> = Pin<Box<dyn Future<Output = Result<(Observation, Followed), ClientError>> + Send + 'a>>;
 
 /// The node's state when the watches were set.
-struct Look {
+struct Observation {
     stat: Option<Stat>,
     changed: OneShotWatch,
     /// The child names and their watch, if the node exists and the stream needs them.
@@ -57,19 +57,19 @@ struct Look {
 
 impl Rewatch {
     /// Sets the watches and reads the node. Retries after a connection loss.
-    async fn look(&self) -> Result<Look, ClientError> {
+    async fn look(&self) -> Result<Observation, ClientError> {
         loop {
             let (stat, changed) = match self.client.exists_and_watch(&self.path).await {
                 Err(ClientError::ConnectionLost { .. }) => continue,
                 result => result?,
             };
             if stat.is_none() || self.kind == StreamKind::Node {
-                return Ok(Look { stat, changed, children: None });
+                return Ok(Observation { stat, changed, children: None });
             }
             match self.client.children_and_watch(&self.path).await {
                 Ok(((names, _), watch)) => {
                     let children = Some((names.into_iter().collect(), watch));
-                    return Ok(Look { stat, changed, children });
+                    return Ok(Observation { stat, changed, children });
                 }
                 // The node was deleted between the two reads; retry.
                 Err(error) if error.is(ErrorCode::NoNode) || matches!(error, ClientError::ConnectionLost { .. }) => {}
@@ -80,7 +80,7 @@ impl Rewatch {
 
     /// Reads the node and, for a recursive stream, watches all descendants before it returns. If the node `is_new`,
     /// they are reported as created.
-    fn grow(&self, is_new: bool) -> Growing<'_> {
+    fn grow(&self, is_new: bool) -> Registering<'_> {
         Box::pin(async move {
             let (look, mut followed) = (self.look().await?, Followed::new());
             self.follow_listed(&mut followed, &look, is_new).await?;
@@ -90,7 +90,7 @@ impl Rewatch {
 
     /// Runs until the stream or the session ends. A deleted child stays watched while its parent lists it, because it
     /// may be recreated before the parent is read again.
-    fn follow(self, first: Look, mut followed: Followed) -> Pin<Box<dyn Future<Output = ()> + Send>> {
+    fn follow(self, first: Observation, mut followed: Followed) -> Pin<Box<dyn Future<Output = ()> + Send>> {
         Box::pin(async move {
             let (mut look, mut stream) = (first, self.stream.clone());
             loop {
@@ -129,7 +129,7 @@ impl Rewatch {
     }
 
     /// Reports the event, and a gap if other changes may have been missed.
-    fn report(&self, event: WatchEvent, before: &Look, now: &Look) {
+    fn report(&self, event: WatchEvent, before: &Observation, now: &Observation) {
         let is_list = event.kind == EventType::NodeChildrenChanged;
         if !is_list || self.kind == StreamKind::Children {
             self.tell(Watched::Event(event.clone()));
@@ -151,7 +151,12 @@ impl Rewatch {
     }
 
     /// For recursive streams: starts watching new children, and stops watching deleted ones.
-    async fn follow_listed(&self, followed: &mut Followed, look: &Look, are_new: bool) -> Result<(), ClientError> {
+    async fn follow_listed(
+        &self,
+        followed: &mut Followed,
+        look: &Observation,
+        are_new: bool,
+    ) -> Result<(), ClientError> {
         if !self.kind.is_recursive() {
             return Ok(());
         }

@@ -121,7 +121,7 @@ impl Shared {
     pub fn forget_stream(&self, path: &str, kind: StreamKind, mailbox: &Mailbox<Watched>, is_fed: bool) {
         let mut inner = self.lock();
         if inner.registry.forget(path, kind, mailbox) && !is_fed {
-            self.take_back(inner, path, kind.watcher_type());
+            self.remove_server_watch(inner, path, kind.watcher_type());
         }
     }
 
@@ -132,12 +132,12 @@ impl Shared {
         if inner.registry.forget_one_shot(path, kind) {
             let watcher_type = kind.watcher_type();
             if !is_answered || inner.session.watches().has_of_type(watcher_type, path) {
-                self.take_back(inner, path, watcher_type);
+                self.remove_server_watch(inner, path, watcher_type);
             }
         }
     }
 
-    fn take_back(&self, mut inner: MutexGuard<Inner>, path: &str, watcher_type: i32) {
+    fn remove_server_watch(&self, mut inner: MutexGuard<Inner>, path: &str, watcher_type: i32) {
         if !inner.session.state().is_connected() {
             // The server drops watches with the connection.
             inner.session.forget_watches(watcher_type, path);
@@ -161,7 +161,7 @@ impl Shared {
         let inner = &mut *guard;
         let result = step(&mut inner.session, self.now());
         for outcome in inner.session.take_outcomes() {
-            inner.hand_out(outcome, &mut due);
+            inner.dispatch_outcome(outcome, &mut due);
         }
         drop(guard);
         due.tell();
@@ -293,7 +293,7 @@ impl Inner {
         due.answers.push((waiting.answer, result));
     }
 
-    fn hand_out(&mut self, outcome: Outcome, due: &mut Due) {
+    fn dispatch_outcome(&mut self, outcome: Outcome, due: &mut Due) {
         if let Outcome::Event(event) = &outcome {
             for mailbox in &self.events {
                 due.readers.extend(mailbox.put(event.clone(), EVENTS_WAITING_MAX, |last| *last = event.clone()));

@@ -322,11 +322,11 @@ fn messages_say_what_to_do() {
 }
 
 /// A mechanism that sends the password twice and then completes.
-struct Twice {
+struct TwoStepSasl {
     asked: usize,
 }
 
-impl Sasl for Twice {
+impl Sasl for TwoStepSasl {
     fn start(&mut self) -> Result<Vec<u8>, String> {
         self.asked = 0;
         Ok(b"begin".to_vec())
@@ -349,7 +349,7 @@ fn challenge(xid: i32, token: &[u8]) -> Vec<u8> {
 
 #[test]
 fn a_sasl_exchange_comes_before_everything_else_on_each_connection() {
-    let mut s = session().with_sasl(Box::new(Twice { asked: 0 }));
+    let mut s = session().with_sasl(Box::new(TwoStepSasl { asked: 0 }));
     s.submit(Ticket(1), call::auth("digest", b"a:b").request, Millis(0)).unwrap();
     s.submit(Ticket(2), call::sync("/").request, Millis(0)).unwrap();
     for connection in 0..2 {
@@ -375,7 +375,7 @@ fn a_sasl_exchange_comes_before_everything_else_on_each_connection() {
 #[test]
 fn a_sasl_exchange_that_fails_on_either_side_ends_the_session() {
     let refused = |body: Vec<u8>| {
-        let mut s = session().with_sasl(Box::new(Twice { asked: 0 }));
+        let mut s = session().with_sasl(Box::new(TwoStepSasl { asked: 0 }));
         s.submit(Ticket(1), call::sync("/").request, Millis(0)).unwrap();
         s.on_connected("a:1", Millis(0));
         s.on_bytes(&granted(), Millis(1)).unwrap();
@@ -386,7 +386,7 @@ fn a_sasl_exchange_that_fails_on_either_side_ends_the_session() {
     };
     assert!(refused(challenge(1, b"no")).contains("sasl (not my server)"));
     assert!(refused(answer(1, 0, -115, &[])).contains("sasl (the server returned code -115)"));
-    let mut s = session().with_sasl(Box::new(Twice { asked: 0 }));
+    let mut s = session().with_sasl(Box::new(TwoStepSasl { asked: 0 }));
     s.on_connected("a:1", Millis(0));
     s.on_bytes(&granted(), Millis(1)).unwrap();
     assert!(matches!(s.on_bytes(&challenge(7, b""), Millis(2)), Err(ServerMisbehaved::OutOfOrder { .. })));

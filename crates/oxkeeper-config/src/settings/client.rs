@@ -120,7 +120,7 @@ pub struct RequestThrottle {
 impl ClientEdge {
     pub(crate) fn read(r: &mut Reader) -> Result<ClientEdge, ConfigError> {
         let request_bytes_max: u32 = checked(r.int("jute.maxbuffer")?);
-        warn_of_file_alone(r, "jute.maxbuffer");
+        warn_if_only_in_file(r, "jute.maxbuffer");
         // The minimum of ZooKeeper's `BinaryInputArchive`, whatever is configured.
         let request_extra_bytes =
             r.int_opt("jute.maxbuffer.extrasize")?.map_or(request_bytes_max, checked).max(JUTE_EXTRA_BYTES_MIN as u32);
@@ -151,7 +151,7 @@ impl ClientEdge {
 
 /// ZooKeeper ignores this key in zoo.cfg. If it is set only there, Java members and tools, and this server after a
 /// rollback, have a different limit.
-fn warn_of_file_alone(r: &mut Reader, name: &'static str) {
+fn warn_if_only_in_file(r: &mut Reader, name: &'static str) {
     let row = r.row(name);
     if let Some(found) = r.sources.entry(name)
         && r.sources.property(name).is_none()

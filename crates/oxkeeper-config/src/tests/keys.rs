@@ -74,7 +74,7 @@ fn no_key_is_left_unimplemented() {
 }
 
 /// They tune the JVM, or are hooks for ZooKeeper's tests.
-const ACCEPTED_IN_SILENCE: &str = "\
+const SILENTLY_ACCEPTED: &str = "\
     maxResponseCacheSize maxGetChildrenResponseCacheSize watchManagerName watcherCleanThreadsNum watcherCleanThreshold \
     watcherCleanIntervalInSeconds maxInProcessingDeadWatchers bitHashCacheSize nio.directBufferBytes nio.shutdownTimeout \
     intBufferStartingSizeBytes netty.advancedFlowControl.enabled serverCnxnFactory quorum.cnxn.threads.size \
@@ -89,7 +89,7 @@ const ACCEPTED_IN_SILENCE: &str = "\
 
 #[test]
 fn jvm_keys_are_accepted_silently_from_any_source() {
-    for key in ACCEPTED_IN_SILENCE.split_whitespace() {
+    for key in SILENTLY_ACCEPTED.split_whitespace() {
         let row = options::all().find(|row| row.name == key).unwrap_or_else(|| panic!("{key} is not known"));
         let value = some_value(row);
         assert_eq!(warnings(&load(&format!("{key}={value}"))), [""; 0], "{key}={value} in the file");
@@ -104,7 +104,7 @@ fn jvm_keys_are_accepted_silently_from_any_source() {
 }
 
 #[test]
-fn some_values_are_without_effect_where_others_are_obeyed() {
+fn only_some_values_of_a_key_have_no_effect() {
     let named = |line: &str| {
         warnings(&load(line)).iter().any(|w| w.starts_with("ignored, because Java classes cannot be loaded"))
     };

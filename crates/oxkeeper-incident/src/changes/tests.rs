@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
 /// Transaction N has the time N seconds.
-struct History {
+struct Fixture {
     _dir: tempfile::TempDir,
     dirs: Dirs,
     tree: Tree,
@@ -20,12 +20,12 @@ struct History {
     cxid: i32,
 }
 
-impl History {
-    fn new() -> History {
+impl Fixture {
+    fn new() -> Fixture {
         let dir = tempfile::tempdir().unwrap();
         let dirs = Dirs::new(dir.path(), None);
         std::fs::create_dir(&dirs.logs).unwrap();
-        let mut history = History {
+        let mut history = Fixture {
             _dir: dir,
             dirs,
             tree: Tree::new(TreeOptions::default()),
@@ -111,7 +111,7 @@ impl Access for Anonymous {
 
 #[test]
 fn old_values_come_from_the_snapshot_or_the_log_and_failed_writes_do_not_count() {
-    let mut history = History::new();
+    let mut history = Fixture::new();
     history.create("/a", "1");
     history.create("/ab", "other");
     history.snapshot();
@@ -131,7 +131,7 @@ fn old_values_come_from_the_snapshot_or_the_log_and_failed_writes_do_not_count()
 
 #[test]
 fn a_recursive_delete_is_undone_from_its_start() {
-    let mut history = History::new();
+    let mut history = Fixture::new();
     ["/it's", "/it's/a", "/it's/a/x", "/it's/b", "/it's/old"].iter().for_each(|path| history.create(path, path));
     history.add(delete("/it's/old"));
     (0..11).for_each(|_| history.set("/it's/b", "new"));
@@ -148,7 +148,7 @@ fn a_recursive_delete_is_undone_from_its_start() {
 
 #[test]
 fn the_limit_of_an_export_covers_escapes_and_acls() {
-    let mut history = History::new();
+    let mut history = Fixture::new();
     history.create("/a", &"\0".repeat(9000));
     let acl = vec![Acl::new(Perms::ALL, Id::new("sasl", "\"".repeat(1000)))];
     history.add(Txn::SetAcl { path: "/a".into(), acl, version: 1 });
@@ -161,7 +161,7 @@ fn the_limit_of_an_export_covers_escapes_and_acls() {
 
 #[test]
 fn the_acls_of_the_time_decide_what_is_shown() {
-    let mut history = History::new();
+    let mut history = Fixture::new();
     let set_acl = |acl| Txn::SetAcl { path: "/a".into(), acl, version: 1 };
     history.create("/a", "public");
     history.add(set_acl(vec![Acl::new(Perms::ALL, Id::new("sasl", "ann"))]));
@@ -183,7 +183,7 @@ fn the_acls_of_the_time_decide_what_is_shown() {
 
 #[test]
 fn missing_logs_are_reported_and_never_yield_a_wrong_old_value() {
-    let mut history = History::new();
+    let mut history = Fixture::new();
     history.create("/a", "1");
     for value in ["2", "3", "4"] {
         history.snapshot();
@@ -211,7 +211,7 @@ fn missing_logs_are_reported_and_never_yield_a_wrong_old_value() {
 
 #[test]
 fn a_scan_can_be_cancelled_and_stops_at_the_committed_transaction() {
-    let mut history = History::new();
+    let mut history = Fixture::new();
     history.create("/a", &"\u{e9}".repeat(VALUE_BYTES_MAX));
     history.set("/a", "uncommitted");
     assert!(changes(&history.files(|| false), &request("/a", false), &FullAccess).is_err());
@@ -222,7 +222,7 @@ fn a_scan_can_be_cancelled_and_stops_at_the_committed_transaction() {
     assert_eq!((result["rows"].as_array().unwrap().len(), &result["rows"][0]["new"]), (1, &value));
 }
 
-fn exported(history: &History, before: i64) -> Result<(Vec<String>, Export), String> {
+fn exported(history: &Fixture, before: i64) -> Result<(Vec<String>, Export), String> {
     let export = export(&history.files(|| true), &request("/a", true), Zxid(before), &FullAccess, 1 << 20)?;
     let entries = oxkeeper_export::json::read(&export.document).unwrap().entries;
     Ok((entries.into_iter().map(|entry| entry.path).collect(), export))
@@ -230,7 +230,7 @@ fn exported(history: &History, before: i64) -> Result<(Vec<String>, Export), Str
 
 #[test]
 fn an_undo_says_what_it_leaves_out() {
-    let mut history = History::new();
+    let mut history = Fixture::new();
     ["/a", "/a/1", "/a/2", "/a/3"].iter().for_each(|path| history.create(path, ""));
     history.add(delete("/a/1"));
     history.snapshot();
@@ -254,7 +254,7 @@ fn an_undo_says_what_it_leaves_out() {
 
 #[test]
 fn a_fuzzy_snapshot_is_no_base_for_the_time_in_which_it_was_written() {
-    let mut history = History::new();
+    let mut history = Fixture::new();
     ["/a", "/a/1", "/a/2"].iter().for_each(|path| history.create(path, "old"));
     history.log = (Zxid(4), header().to_vec());
     history.add(delete("/a/1"));
@@ -271,7 +271,7 @@ fn a_fuzzy_snapshot_is_no_base_for_the_time_in_which_it_was_written() {
 
 #[test]
 fn only_the_first_change_of_a_node_in_a_multi_has_an_undo() {
-    let mut history = History::new();
+    let mut history = Fixture::new();
     history.create("/a", "1");
     let set = Txn::SetData { op: OpCode::SetData, path: "/a".into(), data: None, version: 1 };
     history.add(Txn::Multi(vec![set, delete("/a")]));
@@ -282,7 +282,7 @@ fn only_the_first_change_of_a_node_in_a_multi_has_an_undo() {
 
 #[test]
 fn the_sessions_of_a_deletion_in_the_console_count_as_one() {
-    let mut history = History::new();
+    let mut history = Fixture::new();
     ["/a", "/a/1", "/a/2"].iter().for_each(|path| history.create(path, ""));
     for (path, session) in ["/a/1", "/a/2", "/a"].into_iter().zip(10..) {
         (history.session, history.cxid) = (SessionId(session), CONSOLE_XIDS.start + 1);

@@ -48,13 +48,13 @@ struct Due {
 }
 
 impl Due {
-    fn is_nothing(&self) -> bool {
+    fn is_empty(&self) -> bool {
         !self.everything && !self.answer && self.paths.is_empty()
     }
 }
 
 /// The input that starts a batch.
-enum Heard {
+enum Notification {
     Of(Option<Watched>),
     State(Option<SessionState>),
 }
@@ -103,26 +103,26 @@ impl Refresher {
             for _ in 0..EVENTS_PER_TURN {
                 let heard = tokio::select! {
                     biased;
-                    state = states.next() => Heard::State(state),
-                    watched = stream.next() => Heard::Of(watched),
+                    state = states.next() => Notification::State(state),
+                    watched = stream.next() => Notification::Of(watched),
                     () = ready(()) => break,
                 };
                 if !self.note(heard) {
                     return self.ended().await;
                 }
             }
-            if !self.due.is_nothing() && self.client.current_state().is_connected() {
+            if !self.due.is_empty() && self.client.current_state().is_connected() {
                 if !self.read_due(states).await? {
                     return self.ended().await;
                 }
                 continue;
             }
-            if self.due.is_nothing() && self.connected {
+            if self.due.is_empty() && self.connected {
                 self.shared.set_state(CacheState::Whole);
             }
             let heard = tokio::select! {
-                state = states.next() => Heard::State(state),
-                watched = stream.next() => Heard::Of(watched),
+                state = states.next() => Notification::State(state),
+                watched = stream.next() => Notification::Of(watched),
             };
             if !self.note(heard) {
                 return self.ended().await;
@@ -140,16 +140,16 @@ impl Refresher {
     }
 
     /// Returns false if the input has ended.
-    fn note(&mut self, heard: Heard) -> bool {
+    fn note(&mut self, heard: Notification) -> bool {
         match heard {
-            Heard::Of(Some(Watched::Event(event))) => {
+            Notification::Of(Some(Watched::Event(event))) => {
                 self.due.paths.insert(event.path);
             }
-            Heard::Of(Some(Watched::Gap)) => {
+            Notification::Of(Some(Watched::Gap)) => {
                 self.due.everything = true;
                 self.shared.set_state(CacheState::MayBeStale);
             }
-            Heard::State(Some(state)) if !state.is_final() => {
+            Notification::State(Some(state)) if !state.is_final() => {
                 self.connected = state == SessionState::Connected;
                 if self.connected {
                     self.due.answer = true;
@@ -157,7 +157,7 @@ impl Refresher {
                     self.shared.set_state(CacheState::MayBeStale);
                 }
             }
-            Heard::State(_) | Heard::Of(None) => return false,
+            Notification::State(_) | Notification::Of(None) => return false,
         }
         true
     }
@@ -182,7 +182,7 @@ impl Refresher {
         self.due.answer |= due.answer;
         self.due.paths.extend(due.paths);
         Ok(match result {
-            Err(state) => self.note(Heard::State(state)),
+            Err(state) => self.note(Notification::State(state)),
             Ok(_) => true,
         })
     }
@@ -284,16 +284,16 @@ impl Refresher {
         }
     }
 
-    fn ask(&self, paths: &[String], what: Read) -> Asked {
+    fn ask(&self, paths: &[String], what: Read) -> PendingReads {
         let client = &self.client;
         match (self.one_by_one, what) {
-            (true, Read::Node) => Asked::Node(client.get(&paths[0])),
-            (true, Read::Children) => Asked::Children(client.children(&paths[0])),
+            (true, Read::Node) => PendingReads::Node(client.get(&paths[0])),
+            (true, Read::Children) => PendingReads::Children(client.children(&paths[0])),
             (false, Read::Node) => {
-                Asked::Several(paths.iter().fold(client.multi_read(), |r, path| r.get(path)).fetch())
+                PendingReads::Several(paths.iter().fold(client.multi_read(), |r, path| r.get(path)).fetch())
             }
             (false, Read::Children) => {
-                Asked::Several(paths.iter().fold(client.multi_read(), |r, path| r.children(path)).fetch())
+                PendingReads::Several(paths.iter().fold(client.multi_read(), |r, path| r.children(path)).fetch())
             }
         }
     }
@@ -306,18 +306,18 @@ enum Read {
 }
 
 /// A request in flight.
-enum Asked {
+enum PendingReads {
     Several(Request<Vec<ReadAnswer>>),
     Node(Request<(Vec<u8>, Stat)>),
     Children(Request<(Vec<String>, Stat)>),
 }
 
-impl Asked {
+impl PendingReads {
     async fn answers(self) -> Result<Vec<ReadAnswer>, ClientError> {
         let one = match self {
-            Asked::Several(request) => return request.await,
-            Asked::Node(request) => request.await.map(|(data, stat)| ReadAnswer::Data(data, stat)),
-            Asked::Children(request) => request.await.map(|(names, _)| ReadAnswer::Children(names)),
+            PendingReads::Several(request) => return request.await,
+            PendingReads::Node(request) => request.await.map(|(data, stat)| ReadAnswer::Data(data, stat)),
+            PendingReads::Children(request) => request.await.map(|(names, _)| ReadAnswer::Children(names)),
         };
         match one {
             Err(ClientError::Server { code, .. }) => Ok(vec![ReadAnswer::Error(code)]),

@@ -10,10 +10,10 @@ use std::hash::{BuildHasher, RandomState};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-/// The default number of errors within [`ERRORS_COUNT_FOR`] that marks an instance down (Curator's
+/// The default number of errors within [`ERROR_WINDOW`] that marks an instance down (Curator's
 /// `DownInstancePolicy`).
 const ERRORS_UNTIL_DOWN: u32 = 2;
-const ERRORS_COUNT_FOR: Duration = Duration::from_secs(30);
+const ERROR_WINDOW: Duration = Duration::from_secs(30);
 
 /// How a provider selects an instance.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -82,7 +82,7 @@ impl<T: DeserializeOwned> ServiceProvider<T> {
             codec,
             strategy,
             errors_until_down: ERRORS_UNTIL_DOWN,
-            errors_count_for: ERRORS_COUNT_FOR,
+            errors_count_for: ERROR_WINDOW,
             inner: Mutex::new(inner),
         }
     }
@@ -139,14 +139,14 @@ impl<T: DeserializeOwned> ServiceProvider<T> {
         let is_up = |inner: &Inner<T>, instance: &ServiceInstance<T>| {
             inner.errors.get(&key(instance)).is_none_or(|(_, errors)| *errors < self.errors_until_down)
         };
-        let read = inner.look_at(&nodes, &self.codec);
+        let read = inner.decode_nodes(&nodes, &self.codec);
         read.into_iter().flatten().filter(|instance| instance.enabled && is_up(&inner, instance)).collect()
     }
 
     /// Returns the service's nodes that could not be parsed.
     pub fn unreadable(&self) -> Vec<Unreadable> {
         let nodes = self.cache.children(&self.path).unwrap_or_default();
-        let read = self.lock().look_at(&nodes, &self.codec);
+        let read = self.lock().decode_nodes(&nodes, &self.codec);
         let unreadable = |(node, read): (&Arc<CachedNode>, Reading<T>)| {
             read.err().map(|reason| Unreadable { path: node.path.clone(), reason })
         };
@@ -175,7 +175,7 @@ fn key<T>(instance: &ServiceInstance<T>) -> (String, i64) {
 
 impl<T: DeserializeOwned> Inner<T> {
     /// Parses the nodes that have changed since the last call.
-    fn look_at(&mut self, nodes: &[Arc<CachedNode>], codec: &Codec) -> Vec<Reading<T>> {
+    fn decode_nodes(&mut self, nodes: &[Arc<CachedNode>], codec: &Codec) -> Vec<Reading<T>> {
         let mut before = std::mem::take(&mut self.read);
         let mut look = |node: &Arc<CachedNode>| {
             let (_, read) =

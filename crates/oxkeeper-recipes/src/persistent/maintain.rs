@@ -148,7 +148,7 @@ impl Maintainer {
 
     /// Deletes duplicates. A server may apply a request of a lost connection after those of the next one, so one
     /// listing is not enough.
-    async fn remove_twins(&self) -> Result<(), ClientError> {
+    async fn remove_duplicates(&self) -> Result<(), ClientError> {
         for path in self.found().await? {
             if self.node.as_ref().is_some_and(|node| *node != path) {
                 self.delete(&path).await?;
@@ -159,7 +159,7 @@ impl Maintainer {
 
     async fn delete(&self, path: &str) -> Result<(), ClientError> {
         match self.client.exists(path).await? {
-            Some(stat) if !self.is_of_another(stat.ephemeral_owner) => match self.client.delete(path, -1).await {
+            Some(stat) if !self.is_foreign(stat.ephemeral_owner) => match self.client.delete(path, -1).await {
                 Err(error) if error.is(ErrorCode::NoNode) => Ok(()),
                 result => result,
             },
@@ -195,7 +195,7 @@ impl Maintainer {
         Ok(())
     }
 
-    fn is_of_another(&self, owner: i64) -> bool {
+    fn is_foreign(&self, owner: i64) -> bool {
         self.options.mode.is_ephemeral() && owner != self.client.session().0
     }
 }
@@ -215,7 +215,7 @@ impl Running {
                     sleep(PAUSE).await;
                     Next::Create
                 }
-                Err(error) if is_for_want_of_a_server(&error) => Next::Connect,
+                Err(error) if is_connection_error(&error) => Next::Connect,
                 held => held?,
             };
             let next = match next {
@@ -255,13 +255,13 @@ impl Running {
         // By then the server has closed the connection that lost a response.
         let sure_at = Instant::now() + self.maintainer.client.session_timeout();
         if self.maintainer.unsure {
-            self.maintainer.remove_twins().await?;
+            self.maintainer.remove_duplicates().await?;
         }
         loop {
             self.write(&node).await?;
             let (stat, mut changed) = self.maintainer.client.exists_and_watch(&node).await?;
             let Some(stat) = stat else { break };
-            let of_another = self.maintainer.is_of_another(stat.ephemeral_owner);
+            let of_another = self.maintainer.is_foreign(stat.ephemeral_owner);
             self.tell.send_modify(|told| told.path = Some(node.clone()));
             self.tell(if of_another { NodeState::OfAnother } else { NodeState::There });
             tokio::select! {
@@ -272,7 +272,7 @@ impl Running {
                     return Ok(Next::End);
                 },
                 () = sleep_until(sure_at), if self.maintainer.unsure => {
-                    self.maintainer.remove_twins().await?;
+                    self.maintainer.remove_duplicates().await?;
                     self.maintainer.unsure = false;
                 }
             }
@@ -295,7 +295,7 @@ impl Running {
             }
             Err(error) if error.is(ErrorCode::NoNode) => return Ok(()),
             Err(error @ ClientError::TooManyRequests { .. }) => return Err(error),
-            Err(error) if is_for_want_of_a_server(&error) || self.maintainer.client.current_state().is_final() => {
+            Err(error) if is_connection_error(&error) || self.maintainer.client.current_state().is_final() => {
                 return Err(error);
             }
             Err(error) => self.tell.send_modify(|told| told.refused = Some((version, error))),
@@ -319,7 +319,7 @@ async fn outage(states: &mut StateStream) {
 }
 
 /// The connection was lost, or its server is read-only.
-fn is_for_want_of_a_server(error: &ClientError) -> bool {
+fn is_connection_error(error: &ClientError) -> bool {
     error.is_of_the_connection() || error.is(ErrorCode::NotReadOnly)
 }
 

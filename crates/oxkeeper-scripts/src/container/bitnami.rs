@@ -8,7 +8,7 @@ use oxkeeper_config::read_text;
 use std::io::ErrorKind;
 
 /// Only this image has these variables, so a non-empty one selects it.
-const ITS_OWN: &[&str] = &[
+const BITNAMI_VARIABLES: &[&str] = &[
     "ALLOW_ANONYMOUS_LOGIN",
     "ALLOW_EMPTY_PASSWORD",
     "ZOO_SERVER_ID",
@@ -81,7 +81,7 @@ const OTHERS_FROM_FILES: &[&str] = &[
 ];
 
 pub fn is_meant(variables: &Variables) -> bool {
-    ITS_OWN.iter().any(|name| variables.value(name).or(variables.value(&format!("{name}_FILE"))).is_some())
+    BITNAMI_VARIABLES.iter().any(|name| variables.value(name).or(variables.value(&format!("{name}_FILE"))).is_some())
 }
 
 /// An error names the unsupported variable and the next step.
@@ -240,8 +240,10 @@ fn read_files(variables: &mut Variables) -> Result<Vec<String>, String> {
     let keys = KEYS.iter().map(|(_, variable, _)| *variable).chain(SWITCHES.iter().map(|(_, variable)| *variable));
     let credentials = bitnami_auth::CREDENTIALS.as_flattened();
     let mut notes = Vec::new();
-    for name in
-        keys.chain(credentials.iter().copied()).chain(ITS_OWN.iter().copied()).chain(OTHERS_FROM_FILES.iter().copied())
+    for name in keys
+        .chain(credentials.iter().copied())
+        .chain(BITNAMI_VARIABLES.iter().copied())
+        .chain(OTHERS_FROM_FILES.iter().copied())
     {
         let Some(path) = variables.value(&format!("{name}_FILE")).map(str::to_owned) else {
             continue;

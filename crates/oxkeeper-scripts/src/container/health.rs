@@ -26,7 +26,7 @@ const WORDS: &[&str] = &["srvr", "mntr", "stat", "isro"];
 const NOT_ALLOWED: &str = "is not executed because it is not in the whitelist";
 const FOR_PROBES: &str = "the server must trust the CA of its own certificate, or have a loopback-only clientPort \
     (clientPortAddress=127.0.0.1)";
-const TURNED_AWAY: &str = "the server closed the connection at once, as it does at maxCnxns or maxClientCnxns";
+const REJECTED: &str = "the server closed the connection at once, as it does at maxCnxns or maxClientCnxns";
 const NOT_SERVING: &str = "not currently serving requests";
 
 /// `config` is the path of a zoo.cfg. By default it is found from the environment, as in `zkServer.sh`.
@@ -110,7 +110,7 @@ fn ask(question: Question, port: &ClientPort, tls: &Tls, patience: Duration) -> 
     if question == Question::Live {
         // Whether `ruok` is allowed does not matter: a refusal is a sign of life.
         return match ask("ruok") {
-            answer if is_turned_away(&answer) => Ok(format!("live: {TURNED_AWAY}")),
+            answer if is_rejected(&answer) => Ok(format!("live: {REJECTED}")),
             Ok(_) => Ok("live".into()),
             Err(error) if is_refusal(&error) => Ok(format!("live: {error}")),
             Err(error) => Err(error.to_string()),
@@ -118,8 +118,8 @@ fn ask(question: Question, port: &ClientPort, tls: &Tls, patience: Duration) -> 
     }
     for word in WORDS {
         let answer = ask(word);
-        if is_turned_away(&answer) {
-            return Err(format!("{}:{}: {TURNED_AWAY}", port.host, port.port));
+        if is_rejected(&answer) {
+            return Err(format!("{}:{}: {REJECTED}", port.host, port.port));
         }
         let answer = answer.map_err(|error| match is_refusal(&error) {
             true => format!("{error}; {FOR_PROBES}"),
@@ -135,7 +135,7 @@ fn ask(question: Question, port: &ClientPort, tls: &Tls, patience: Duration) -> 
 }
 
 /// Only a running server accepts a connection and then closes it. One that hangs leaves it in the backlog.
-fn is_turned_away(answer: &io::Result<String>) -> bool {
+fn is_rejected(answer: &io::Result<String>) -> bool {
     use ErrorKind::{BrokenPipe, ConnectionReset, UnexpectedEof};
     answer
         .as_ref()

@@ -16,7 +16,7 @@ const KEYS: &[(&str, &str, &str)] = &[
 ];
 
 /// `clientPort` is never written, because the port follows the semicolon.
-const ALONE: &str = "server.1=localhost:2888:3888;2181";
+const STANDALONE_MEMBER: &str = "server.1=localhost:2888:3888;2181";
 
 pub fn plan(variables: &Variables) -> Plan {
     let conf_dir = variables.path("ZOO_CONF_DIR", "/conf");
@@ -25,7 +25,7 @@ pub fn plan(variables: &Variables) -> Plan {
     let log_dir = variables.path("ZOO_LOG_DIR", "/logs");
     let mut lines = vec![format!("dataDir={}", data_dir.display()), format!("dataLogDir={}", data_log_dir.display())];
     lines.extend(KEYS.iter().map(|(key, variable, default)| format!("{key}={}", variables.or(variable, default))));
-    lines.extend(words(variables.value("ZOO_SERVERS").unwrap_or(ALONE)));
+    lines.extend(words(variables.value("ZOO_SERVERS").unwrap_or(STANDALONE_MEMBER)));
     lines.extend(variables.value("ZOO_4LW_COMMANDS_WHITELIST").map(|list| format!("4lw.commands.whitelist={list}")));
     lines.extend(words(variables.or("ZOO_CFG_EXTRA", "")));
     Plan {

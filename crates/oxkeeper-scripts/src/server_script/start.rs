@@ -11,7 +11,7 @@ use std::process::{Child, Command, ExitCode, Stdio};
 use std::time::{Duration, Instant};
 
 /// A server that still runs after this time has started. A configuration error ends it much sooner.
-const PROBATION: Duration = Duration::from_secs(1);
+const STARTUP_WAIT: Duration = Duration::from_secs(1);
 
 /// The script's message for a failed start, and the cause.
 type Failure = (&'static str, String);
@@ -57,12 +57,12 @@ fn start_server(script: &Script, pid_file: &PidFile) -> Result<(), Failure> {
         let _ = server.kill().and_then(|()| server.wait());
         return Err(pid_failure(error));
     }
-    let end = Instant::now() + PROBATION;
+    let end = Instant::now() + STARTUP_WAIT;
     while Instant::now() < end {
         if let Ok(Some(status)) = server.try_wait() {
             // The PID is stale.
             let _ = std::fs::remove_file(&pid_file.path);
-            let reason = last_words(&out_path);
+            let reason = log_tail(&out_path);
             return Err(("FAILED TO START", format!("the server exited ({status}); {}: {reason}", out_path.display())));
         }
         std::thread::sleep(Duration::from_millis(10));
@@ -99,7 +99,7 @@ fn spawn(script: &Script, out: File) -> io::Result<Child> {
 }
 
 /// The line that is likeliest to say why a server has ended.
-fn last_words(out: &Path) -> String {
+fn log_tail(out: &Path) -> String {
     let text = std::fs::read(out).map(|bytes| String::from_utf8_lossy(&bytes).into_owned()).unwrap_or_default();
     let lines = || text.lines().filter(|line| !line.trim().is_empty());
     let line = lines().rfind(|line| line.contains("ERROR")).or_else(|| lines().next_back());

@@ -7,7 +7,7 @@ use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 /// How long a clean shutdown may take.
-const PATIENCE: Duration = Duration::from_secs(60);
+const STOP_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Waits until the server has exited, so that another can start. ZooKeeper's script only sleeps for a second.
 pub fn stop(script: Script) -> ExitCode {
@@ -38,13 +38,13 @@ pub fn stop(script: Script) -> ExitCode {
                     server.number()
                 ));
             }
-            let end = Instant::now() + PATIENCE;
+            let end = Instant::now() + STOP_TIMEOUT;
             while server.is_running() {
                 if Instant::now() > end {
                     say("FAILED\n");
                     let number = server.number();
                     return fail(&format!(
-                        "process {number} is still running after {PATIENCE:?}; force it with kill -9 {number}"
+                        "process {number} is still running after {STOP_TIMEOUT:?}; force it with kill -9 {number}"
                     ));
                 }
                 std::thread::sleep(Duration::from_millis(10));

@@ -457,7 +457,7 @@ impl<R: CoreReplica + 'static> Core for EventLoop<R> {
 mod tests {
     use super::*;
     use crate::shared::connection::handle::ConnectionHandle;
-    use crate::shared::history::History;
+    use crate::shared::history::DataFiles;
     use crate::shared::options::ClientPortOptions;
     use crate::shared::state::SharedState;
     use crate::util::clock::Clock;
@@ -476,7 +476,7 @@ mod tests {
         let clock = Clock::default();
         let state = State { tree: Tree::new(TreeOptions::default()) };
         let replica = Replica::with_setup(Setup::new(options.clone()), &state, clock.now());
-        let (history, queue): (Arc<History>, Arc<CoreQueue>) = Default::default();
+        let (history, queue): (Arc<DataFiles>, Arc<CoreQueue>) = Default::default();
         let metrics = Arc::new(Metrics::new(1));
         let handover = Arc::new(SharedState::new(state));
         let serving = Arc::new(ServerState::new(handover, history.clone(), options, clock, Mode::Standalone));

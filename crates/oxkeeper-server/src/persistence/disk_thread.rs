@@ -13,7 +13,7 @@ use crate::observability::metrics::groups::DiskMetrics;
 use crate::observability::metrics::{Metrics, bump};
 use crate::shared::core_queue::{CoreEvent, CoreQueue};
 use crate::shared::history::ReceivedSnapshot;
-use crate::shared::history::{History, StorageContext};
+use crate::shared::history::{DataFiles, StorageContext};
 use crate::shared::options::Batching;
 use crate::shared::space::SpaceState;
 use crate::util::clock::millis_between;
@@ -26,9 +26,9 @@ use oxkeeper_replica::Input;
 use oxkeeper_replica::admission_io::{AdmissionEvent, Store, When};
 use oxkeeper_storage::log::SyncObserver;
 use oxkeeper_storage::log::writer::slow_sync_text;
-use oxkeeper_storage::recover::{RecoverOptions, recover};
 use oxkeeper_storage::recovery::anchor::Anchor;
 use oxkeeper_storage::recovery::degraded::is_loss;
+use oxkeeper_storage::recovery::startup::{RecoverOptions, recover};
 use oxkeeper_storage::{Persister, StorageError, StorageResult};
 use oxkeeper_types::persist::{Persist, Persisted};
 use std::collections::VecDeque;
@@ -48,7 +48,7 @@ pub enum DiskRequest {
 pub struct DiskQueue {
     waiting: Mutex<Waiting>,
     wake: Condvar,
-    history: Arc<History>,
+    history: Arc<DataFiles>,
     space: Arc<SpaceState>,
 }
 
@@ -90,11 +90,11 @@ fn bytes(request: &Persist) -> usize {
 }
 
 impl DiskQueue {
-    pub fn new(history: Arc<History>) -> DiskQueue {
+    pub fn new(history: Arc<DataFiles>) -> DiskQueue {
         DiskQueue::with_budget(history, Arc::default())
     }
 
-    pub(crate) fn with_budget(history: Arc<History>, space: Arc<SpaceState>) -> DiskQueue {
+    pub(crate) fn with_budget(history: Arc<DataFiles>, space: Arc<SpaceState>) -> DiskQueue {
         DiskQueue { history, space, ..DiskQueue::default() }
     }
 

@@ -62,7 +62,7 @@ fn change(server: &StorageContext, change: impl FnOnce(&mut HistoryRecord)) -> S
 mod tests {
     use super::*;
     use crate::persistence::recovery::{Loaded, load_and_classify};
-    use crate::shared::history::History;
+    use crate::shared::history::DataFiles;
     use crate::shared::state::SharedState;
     use oxkeeper_config::{Inputs, MainSource, ServerConfig};
     use oxkeeper_machine::sync::Arc;
@@ -91,7 +91,7 @@ mod tests {
             }
         }
         write_frozen(disk.clone(), &files.dirs, &mut state.tree, &files.snapshot).unwrap();
-        let (handover, history) = (Arc::new(SharedState::new(state)), Arc::new(History::default()));
+        let (handover, history) = (Arc::new(SharedState::new(state)), Arc::new(DataFiles::default()));
         *lock(&history.member.stored) = Some(first.history.clone());
         history.synced.store(zxid(1).0, SeqCst);
         let server = StorageContext { handover, history, disk: disk.clone(), files };

@@ -29,7 +29,7 @@ use oxkeeper_proto::frame::FourLetterWord;
 use oxkeeper_replica::Options;
 use oxkeeper_replica::options::{AuthOptions, DigestAlgorithm};
 use oxkeeper_storage::log::writer::LogOptions;
-use oxkeeper_storage::recover::RecoverOptions;
+use oxkeeper_storage::recovery::startup::RecoverOptions;
 use oxkeeper_storage::snapshot::writer::SnapshotOptions;
 use oxkeeper_storage::{Compression, Dirs};
 use oxkeeper_tree::TreeOptions;

@@ -18,7 +18,7 @@ use std::sync::OnceLock;
 #[derive(Clone)]
 pub struct StorageContext {
     pub handover: Arc<SharedState<State>>,
-    pub history: Arc<History>,
+    pub history: Arc<DataFiles>,
     pub disk: Arc<dyn Disk>,
     pub files: FileOptions,
 }
@@ -57,7 +57,7 @@ impl Backlog {
 
 /// The state of the data files, as visible to threads other than the disk thread.
 #[derive(Debug, Default)]
-pub struct History {
+pub struct DataFiles {
     /// Everything in the log up to this zxid is durable.
     pub synced: AtomicI64,
     /// The generation: how often a truncation or a leader's snapshot has replaced the history. Tree images from an
@@ -67,18 +67,21 @@ pub struct History {
     pub(crate) snapshots_finished: AtomicU64,
     pub(crate) last_snapshot: AtomicI64,
     pub backlog: Backlog,
-    /// See [`History::own_files`].
+    /// See [`DataFiles::own_files`].
     files: Mutex<()>,
     pub(crate) member: MemberHistory,
 }
 
-impl History {
+/// The released name.
+pub use DataFiles as History;
+
+impl DataFiles {
     /// Changes whenever the history is replaced. Compare two values while holding the read lock.
     pub fn generation(&self) -> u64 {
         self.replaced.load(SeqCst)
     }
     /// Call this before replacing the history. It waits for a snapshot in progress to abort, prevents further ones of
-    /// the old history, and returns the lock of [`History::own_files`].
+    /// the old history, and returns the lock of [`DataFiles::own_files`].
     pub fn end_generation(&self) -> MutexGuard<'_, ()> {
         self.replaced.fetch_add(1, SeqCst);
         self.own_files()
@@ -135,7 +138,7 @@ mod tests {
     /// A disk that asserts that the file lock is held whenever a snapshot or log is renamed or removed.
     struct Guarded {
         inner: FaultDisk,
-        history: Arc<History>,
+        history: Arc<DataFiles>,
     }
 
     impl Guarded {
@@ -201,7 +204,7 @@ mod tests {
                 persister.persist(&[Persist::RollLog]).unwrap();
             }
         }
-        let history = Arc::new(History::default());
+        let history = Arc::new(DataFiles::default());
         let disk = Arc::new(Guarded { inner: inner.clone(), history: history.clone() });
         let handover = Arc::new(SharedState::new(state));
         (StorageContext { handover, history, disk, files }, persister, inner)

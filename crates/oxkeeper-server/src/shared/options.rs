@@ -5,7 +5,7 @@ use oxkeeper_machine::time::Duration;
 use oxkeeper_proto::frame::FourLetterWord;
 use oxkeeper_storage::Dirs;
 use oxkeeper_storage::log::writer::LogOptions;
-use oxkeeper_storage::recover::RecoverOptions;
+use oxkeeper_storage::recovery::startup::RecoverOptions;
 use oxkeeper_storage::snapshot::writer::SnapshotOptions;
 use oxkeeper_tls::Context;
 use oxkeeper_types::Millis;

@@ -1,6 +1,6 @@
 //! The state that all threads share: the tree, the watches, the role, and whether clients are admitted.
 
-use crate::shared::history::History;
+use crate::shared::history::DataFiles;
 use crate::shared::state::SharedState;
 use crate::util::clock::Clock;
 use crate::util::lock::lock;
@@ -18,7 +18,7 @@ use oxkeeper_types::Millis;
 pub struct ServerState {
     /// The replicated state, behind the state lock.
     pub handover: Arc<SharedState<State>>,
-    pub history: Arc<History>,
+    pub history: Arc<DataFiles>,
     pub watches: Mutex<WatchTable>,
     pub options: Options,
     pub clock: Clock,
@@ -33,7 +33,7 @@ pub struct ServerState {
 impl ServerState {
     pub fn new(
         handover: Arc<SharedState<State>>,
-        history: Arc<History>,
+        history: Arc<DataFiles>,
         options: Options,
         clock: Clock,
         mode: Mode,

@@ -21,7 +21,7 @@ use crate::persistence::{scrub_thread, space_thread};
 use crate::settings::{EnsembleSettings, Features};
 use crate::shared::connection::handle::ConnectionHandle;
 use crate::shared::core_queue::CoreQueue;
-use crate::shared::history::{History, StorageContext};
+use crate::shared::history::{DataFiles, StorageContext};
 use crate::shared::options::{ClientPortOptions, FileOptions};
 use crate::shared::server_state::ServerState;
 use crate::shared::state::SharedState;
@@ -62,7 +62,7 @@ impl Context {
         files: FileOptions,
         io_threads: usize,
     ) -> Context {
-        let history = Arc::new(History::default());
+        let history = Arc::new(DataFiles::default());
         history.synced.store(state.tree.last_processed().0, Relaxed);
         let state = Arc::new(SharedState::new(state));
         let core = CoreQueue::supervised(&host.supervisor);

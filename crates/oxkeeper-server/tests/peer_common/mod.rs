@@ -9,7 +9,7 @@ use oxkeeper_server::peer::outputs::Peers;
 use oxkeeper_server::peer::poll_thread::{PollThread, WAKER};
 use oxkeeper_server::peer::shared::PeerShared;
 use oxkeeper_server::shared::core_queue::{Core, CoreEvent, CoreQueue};
-use oxkeeper_server::shared::history::{History, StorageContext};
+use oxkeeper_server::shared::history::{DataFiles, StorageContext};
 use oxkeeper_server::shared::options::{Batching, FileOptions};
 use oxkeeper_server::shared::state::SharedState;
 use oxkeeper_server::util::clock::Clock;
@@ -97,7 +97,7 @@ impl Member {
         let handover = Arc::new(SharedState::new(State { tree: Tree::new(TreeOptions::default()) }));
         let files = file_options();
         disk.create_dir_all(&files.dirs.snapshots).unwrap();
-        let history = Arc::new(History::default());
+        let history = Arc::new(DataFiles::default());
         let server = StorageContext { handover, history, disk, files };
         let listeners = Listeners::bind(&options).unwrap();
         let poll = oxkeeper_machine::net::Poll::new(64).unwrap();

@@ -1,7 +1,7 @@
 //! Applies the same rules to simulated ZooKeeper members: their leaders and commits count like ours.
 
 use super::{Broadcast, Checks};
-use crate::foreign::History;
+use crate::foreign::Database;
 use crate::host::Running;
 use bytes::Bytes;
 use oxkeeper_types::{Epoch, ServerId, Zxid};
@@ -13,7 +13,7 @@ impl Checks {
         self.lives[h] += 1;
     }
 
-    pub fn on_foreign_leads(&mut self, h: usize, epoch: Epoch, history: &History) {
+    pub fn on_foreign_leads(&mut self, h: usize, epoch: Epoch, history: &Database) {
         self.counts.foreign_leaders += 1;
         self.has_foreign_led = true;
         self.establish(h, epoch, history.last_logged(), |zxid| history.holds(zxid));
@@ -37,7 +37,7 @@ impl Checks {
         }
     }
 
-    pub fn on_foreign_delivers(&mut self, h: usize, history: &History, through: Zxid) {
+    pub fn on_foreign_delivers(&mut self, h: usize, history: &Database, through: Zxid) {
         match self.undelivered_of(history, through) {
             Some(zxids) => zxids.into_iter().for_each(|zxid| self.commit(h, zxid)),
             None => {
@@ -71,14 +71,14 @@ impl Checks {
     }
 
     /// A ZooKeeper leader sends a fuzzy snapshot that starts at `zxid`.
-    pub fn on_foreign_state(&mut self, history: &History, zxid: Zxid) {
+    pub fn on_foreign_state(&mut self, history: &Database, zxid: Zxid) {
         self.counts.foreign_snapshots += 1;
         if let Some(zxids) = self.undelivered_of(history, zxid) {
             self.sent.insert(zxid, zxids);
         }
     }
 
-    fn undelivered_of(&self, history: &History, last: Zxid) -> Option<Vec<Zxid>> {
+    fn undelivered_of(&self, history: &Database, last: Zxid) -> Option<Vec<Zxid>> {
         let (before, base) = (self.model.last, history.base.zxid);
         let mut zxids = self.undelivered_within(base)?;
         let logged = history.log.iter().map(|(zxid, _)| *zxid);

@@ -3,7 +3,7 @@
 //! The production writers produce the files, but the snapshot is fuzzy like ZooKeeper's: it starts at the zxid in its name, and later
 //! transactions are applied while it is written.
 
-use super::history::{Base, History, read};
+use super::database::{Base, Database, read};
 use super::stream::Stream;
 use crate::random::Random;
 use bytes::Bytes;
@@ -35,7 +35,7 @@ pub(super) fn keep_history_record(from: &FaultDisk, to: &FaultDisk, dirs: &Dirs)
     }
 }
 
-impl History {
+impl Database {
     /// Writes the history to an empty disk. Everything through `committed` is known to be committed.
     pub fn write(&self, disk: &FaultDisk, files: &FileOptions, committed: Zxid, seed: u64) -> StorageResult<()> {
         let (shared, dirs): (Arc<dyn Disk>, &Dirs) = (Arc::new(disk.clone()), &files.dirs);
@@ -89,11 +89,11 @@ impl History {
         dirs: &Dirs,
         options: &RecoverOptions,
         log: Vec<(Zxid, Bytes)>,
-    ) -> StorageResult<History> {
+    ) -> StorageResult<Database> {
         let shared: Arc<dyn Disk> = Arc::new(disk.clone());
         let recovered = recover(shared, dirs, options)?;
         let epochs = recovered.epochs.expect("a member has epochs");
-        let mut history = History::default();
+        let mut history = Database::default();
         (history.accepted, history.current) = (epochs.accepted, epochs.current);
         let last = recovered.tree.last_processed();
         let mut snapshots = list_snapshots(disk, &dirs.snapshots)?;

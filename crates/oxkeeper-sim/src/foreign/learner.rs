@@ -3,7 +3,7 @@
 //! One thread reads the link, and blocks while it writes an epoch or a snapshot; another syncs the log and acknowledges. The model reports
 //! a violation for any packet order that would make ZooKeeper exit (status 12 or 13), close the link or misbehave.
 
-use super::history::read;
+use super::database::read;
 use super::{Core, End, Input, Output, PeerEvent, Release};
 use bytes::Bytes;
 use oxkeeper_proto::jute::Writer;

@@ -9,9 +9,9 @@
 //! Reading order: [`Peer`], [`votes`], [`learner`], [`leader`], [`plan`] (which members, and when), [`faulty_peer`], [`port`] (the
 //! network).
 
+pub mod database;
 pub mod faulty_peer;
 pub mod files;
-pub mod history;
 pub mod leader;
 pub mod learner;
 pub mod plan;
@@ -22,7 +22,7 @@ mod tests;
 pub mod votes;
 pub mod wire;
 
-pub use history::History;
+pub use database::Database;
 
 use crate::random::Random;
 use bytes::Bytes;
@@ -184,7 +184,7 @@ pub(crate) enum Job {
 /// The state that all roles share.
 pub(crate) struct Core {
     pub settings: Settings,
-    pub history: History,
+    pub history: Database,
     /// The last durable zxid.
     pub synced: Zxid,
     pub votes: Votes,
@@ -239,7 +239,7 @@ pub struct Peer {
 
 impl Peer {
     /// Starts from the previous process's history, and looks for a leader.
-    pub fn start(settings: Settings, history: History, now: Now) -> (Peer, Vec<Output>) {
+    pub fn start(settings: Settings, history: Database, now: Now) -> (Peer, Vec<Output>) {
         let votes = Votes::new(settings.me, settings.voters.clone(), settings.release, settings.config.clone());
         let synced = history.last_logged();
         let random = Random::new(settings.seed, "foreign");
@@ -261,14 +261,14 @@ impl Peer {
     }
 
     /// Ends the process. Pending writes are kept.
-    pub fn end(mut self) -> History {
+    pub fn end(mut self) -> Database {
         if let Role::Learner(learner) = &mut self.role {
             learner.end(&mut self.core);
         }
         self.core.history
     }
 
-    pub fn history(&self) -> &History {
+    pub fn history(&self) -> &Database {
         &self.core.history
     }
     pub fn release(&self) -> Release {

@@ -8,7 +8,7 @@ mod faulty_peers;
 use super::files::keep_history_record;
 use super::plan::{self, Others};
 use super::wire::{self, Ballots, Link, Received};
-use super::{History, Input, Output, Peer, PeerEvent, Release, Settings};
+use super::{Database, Input, Output, Peer, PeerEvent, Release, Settings};
 use crate::host::log_from;
 use crate::machine::{self, SERVER_PORTS};
 use crate::network::{ConnKey, Kind, Message, Side};
@@ -54,7 +54,7 @@ pub enum PortEvent {
 struct ForeignHost {
     release: Release,
     /// While no process runs.
-    history: History,
+    history: Database,
     life: u64,
     member: Option<Member>,
 }
@@ -103,7 +103,7 @@ impl ForeignPeers {
 impl World {
     pub(crate) fn create_foreign_hosts(&mut self) {
         for (h, release) in plan::first(&self.options) {
-            let foreign_host = ForeignHost { release, history: History::default(), life: 0, member: None };
+            let foreign_host = ForeignHost { release, history: Database::default(), life: 0, member: None };
             self.foreign_peers.hosts.insert(h, foreign_host);
         }
         self.check.is_mixed = Others::of(&self.options).members;
@@ -221,7 +221,7 @@ impl World {
             Some(release) => {
                 let log = log_from(&host.disk, &host.dirs, Zxid::ZERO).unwrap_or_default();
                 let logged: Vec<Zxid> = log.iter().map(|(zxid, _)| *zxid).collect();
-                History::of_files(&host.disk, &host.dirs, &files.recover, log).map(|history| {
+                Database::of_files(&host.disk, &host.dirs, &files.recover, log).map(|history| {
                     self.check.on_files_taken(history.base.zxid, logged.into_iter());
                     self.foreign_peers.hosts.insert(h, ForeignHost { release, history, life: 1 << 32, member: None });
                 })

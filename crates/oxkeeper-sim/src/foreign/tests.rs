@@ -36,7 +36,7 @@ fn txn(zxid: Zxid) -> Bytes {
 
 /// Returns what a follower of server 3 sends in response to `packets`. Its disk completes writes at once.
 fn follows(release: Release, packets: Vec<Packet>) -> Vec<Packet> {
-    let (mut peer, _) = Peer::start(settings(release), History::default(), AT);
+    let (mut peer, _) = Peer::start(settings(release), Database::default(), AT);
     let found = |state, from| {
         let notification = Notification {
             state,

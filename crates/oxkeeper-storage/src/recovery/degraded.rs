@@ -12,14 +12,14 @@ use crate::log::order::is_next_number;
 use crate::log::truncate::{remove_durably, remove_if_present};
 use crate::names::{ACCEPTED_EPOCH, CURRENT_EPOCH, DEGRADED_MARKER, Dirs, LAST_SYNCED, list_logs, list_snapshots};
 use crate::overlay_disk::OverlayDisk;
-use crate::recover::{
-    Epochs, Recent, RecoverOptions, Recovered, RecoveryReport, prepare_dirs, recover, remove_leftovers,
-};
 use crate::recovery::gap::Hole;
 use crate::recovery::identity;
 use crate::recovery::marker::{Kind, Marker};
 use crate::recovery::pairing::Mismatch;
 use crate::recovery::rollback::{self, DataState};
+use crate::recovery::startup::{
+    Epochs, Recent, RecoverOptions, Recovered, RecoveryReport, prepare_dirs, recover, remove_leftovers,
+};
 use crate::staged_disk;
 use oxkeeper_tree::Tree;
 use oxkeeper_types::limits::EPOCH_LEAP_MAX;

@@ -1,6 +1,6 @@
-//! Data that is lost, replaced, or belongs to another history.
+//! Recovery at start-up ([`startup`]), and from data that is lost, replaced, or belongs to another history.
 //!
-//! `oxkeeper_replica::admission` decides which history wins. These modules collect the evidence and carry out the result:
+//! `oxkeeper_replica::admission` decides which history wins. The other modules collect the evidence and carry out the result:
 //!
 //! | Module | Job |
 //! |---|---|
@@ -25,6 +25,7 @@ pub mod replaced;
 pub mod resolve;
 pub mod restore;
 pub mod rollback;
+pub mod startup;
 
 #[doc(hidden)]
 #[allow(deprecated)]

@@ -6,7 +6,7 @@ use crate::epoch_file::read_epoch;
 use crate::error::{StorageError, StorageResult};
 use crate::last_synced::LastSynced;
 use crate::names::{CURRENT_EPOCH, Dirs, list_snapshots};
-use crate::recover::RecoverOptions;
+use crate::recovery::startup::RecoverOptions;
 use oxkeeper_types::Epoch;
 use std::io;
 

@@ -162,7 +162,7 @@ pub fn stage(
     detach(tree, zxid);
     let staging = Dirs { snapshots: dirs.snapshots.join(STAGING), logs: dirs.logs.clone() };
     create_dirs(&*disk, &staging)?;
-    crate::recover::remove_leftovers(&*disk, &staging, &mut Default::default())?;
+    crate::recovery::startup::remove_leftovers(&*disk, &staging, &mut Default::default())?;
     let origin = Position { zxid, digest: tree.digest() };
     write_restored(&*disk, &staging.snapshots, HistoryId::restored(parent, state), origin)?;
     let image = tree.freeze();

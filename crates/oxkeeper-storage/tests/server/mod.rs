@@ -7,7 +7,7 @@ use oxkeeper_storage::epoch_file::write_epoch;
 use oxkeeper_storage::fault_disk::FaultDisk;
 use oxkeeper_storage::log::{LogOptions, LogWriter};
 use oxkeeper_storage::names::{ACCEPTED_EPOCH, CURRENT_EPOCH, SnapshotFile, list_logs, list_snapshots};
-use oxkeeper_storage::recover::Recovered;
+use oxkeeper_storage::recovery::startup::Recovered;
 use oxkeeper_storage::snapshot::{SnapshotOptions, SnapshotWriter, write_frozen};
 use oxkeeper_storage::{Compression, Dirs, Disk, Persister, RecoverOptions, StorageResult, recover};
 use oxkeeper_tree::Tree;

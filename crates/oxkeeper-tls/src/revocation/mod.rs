@@ -6,7 +6,7 @@
 
 pub(crate) mod crl;
 mod download;
-mod history;
+mod newest;
 pub(crate) mod ocsp;
 mod source;
 

@@ -2,8 +2,8 @@
 
 use super::crl::{self, Crl};
 use super::download::{self, Cancellation};
-use super::history::History;
-use crate::context::{LOOK_PAUSE, Stamp, stamp};
+use super::newest::NewestLists;
+use crate::context::{RELOAD_INTERVAL, Stamp, stamp};
 use crate::periodic::Periodic;
 use crate::{file, subject};
 use rustls::crypto::WebPkiSupportedAlgorithms;
@@ -74,7 +74,7 @@ pub(super) struct Source {
     /// `None` until the first attempt ends.
     lists: Mutex<Option<Lists>>,
     attempted: Condvar,
-    histories: Mutex<HashMap<CaId, Arc<History>>>,
+    histories: Mutex<HashMap<CaId, Arc<NewestLists>>>,
     cancellation: Cancellation,
 }
 
@@ -139,7 +139,7 @@ impl Source {
             .lock()
             .unwrap_or_else(PoisonError::into_inner)
             .entry(id)
-            .or_insert_with(|| History::new(ca, algorithms).into());
+            .or_insert_with(|| NewestLists::new(ca, algorithms).into());
     }
 
     /// Also verifies the signatures of known CAs, so that no handshake has to.
@@ -176,7 +176,7 @@ impl Source {
         }
         previous.error = error;
         match self.location {
-            Location::File(_) => LOOK_PAUSE,
+            Location::File(_) => RELOAD_INTERVAL,
             Location::Http(_) if previous.digest.is_none() => RETRY_INTERVAL,
             Location::Http(_) => DOWNLOAD_INTERVAL,
         }

@@ -6,7 +6,7 @@ use crate::{Reload, TlsError};
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair};
 use std::thread;
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A CA, and a directory for the stores of its certificates.
 struct Issuer {
@@ -49,7 +49,7 @@ fn sockets() -> (TcpStream, TcpStream) {
     (client, listener.accept().unwrap().0)
 }
 
-/// A connected client and server, whose operations time out after `PATIENCE`.
+/// A connected client and server, whose operations time out after `TIMEOUT`.
 fn streams(client: &Arc<Context>, server: &Arc<Context>) -> (Stream, Stream) {
     let (dialled, accepted) = sockets();
     let pair = (
@@ -57,8 +57,8 @@ fn streams(client: &Arc<Context>, server: &Arc<Context>) -> (Stream, Stream) {
         Stream::accept(accepted, server, false),
     );
     for stream in [&pair.0, &pair.1] {
-        stream.set_read_timeout(Some(PATIENCE));
-        stream.set_write_timeout(Some(PATIENCE));
+        stream.set_read_timeout(Some(TIMEOUT));
+        stream.set_write_timeout(Some(TIMEOUT));
     }
     pair
 }
@@ -128,13 +128,13 @@ fn a_pinned_leaf_cannot_vouch_for_another_certificate() {
 
 /// As in the server's I/O threads: writes do not block, and unwritten bytes are offered again.
 #[test]
-fn what_the_socket_does_not_take_is_offered_again_and_arrives_once() {
+fn partial_writes_are_retried_and_arrive_once() {
     let issuer = Issuer::new("again");
     let of = context(issuer.member("a", &["localhost"]));
     let (client, server) = streams(&of, &of);
     let sent = pattern(8 << 20);
     let reader = thread::spawn(move || {
-        server.finish_handshake(PATIENCE).unwrap();
+        server.finish_handshake(TIMEOUT).unwrap();
         // By now the other side has filled all buffers, most likely.
         thread::sleep(Duration::from_millis(100));
         let mut heard = Vec::new();
@@ -147,7 +147,7 @@ fn what_the_socket_does_not_take_is_offered_again_and_arrives_once() {
         }
     });
     let (mut at, mut waits) = (0, 0);
-    let end = Instant::now() + PATIENCE;
+    let end = Instant::now() + TIMEOUT;
     while at < sent.len() {
         match client.send_now(&sent[at..]) {
             Ok(n) => at += n,
@@ -214,7 +214,7 @@ fn handshake(client: Options, server: Options) -> [Result<(), String>; 2] {
     let (client, server) = streams(&context(client), &context(server));
     thread::scope(|scope| {
         let finish = |stream: Stream| {
-            let done = stream.finish_handshake(PATIENCE);
+            let done = stream.finish_handshake(TIMEOUT);
             // With TLS 1.3, a client learns of its rejection only after the handshake.
             let done = done.and_then(|()| stream.shutdown(Shutdown::Write));
             done.and_then(|()| (&stream).read(&mut [0]).map(|_| ())).map_err(|error| error.to_string())
@@ -254,8 +254,8 @@ fn untrusted_or_misnamed_peers_are_rejected() {
         let mut options = member();
         options.client_auth = auth;
         let (client, server) = streams(&dialling(without.clone()), &context(options));
-        let client = thread::spawn(move || client.finish_handshake(PATIENCE).map(|()| client));
-        let done = server.finish_handshake(PATIENCE);
+        let client = thread::spawn(move || client.finish_handshake(TIMEOUT).map(|()| client));
+        let done = server.finish_handshake(TIMEOUT);
         drop(client.join().unwrap());
         (done.map_err(|error| error.to_string()), server.peer_subject())
     };
@@ -274,8 +274,8 @@ fn untrusted_or_misnamed_peers_are_rejected() {
     strict.client_names = true;
     refused(handshake(elsewhere(), strict.clone()), 1, "the certificate is for zk9, not for 127.0.0.1");
     let (client, server) = streams(&context(elsewhere()), &context(strict));
-    let client = thread::spawn(move || client.finish_handshake(PATIENCE));
-    assert!(server.with_client_hosts(vec!["zk9".into()]).finish_handshake(PATIENCE).is_ok());
+    let client = thread::spawn(move || client.finish_handshake(TIMEOUT));
+    assert!(server.with_client_hosts(vec!["zk9".into()]).finish_handshake(TIMEOUT).is_ok());
     client.join().unwrap().unwrap();
 }
 
@@ -300,7 +300,7 @@ fn the_first_byte_distinguishes_tls_from_plaintext() {
     assert_eq!(server.stage(), Stage::Unknown);
     plain.write_all(b"r").unwrap();
     let mut heard = [0; 4];
-    server.set_read_timeout(Some(PATIENCE));
+    server.set_read_timeout(Some(TIMEOUT));
     assert_eq!((server.receive(&mut heard, true).unwrap(), heard[0], server.stage()), (1, b'r', Stage::Plain));
     (&server).write_all(b"imok").unwrap();
     plain.read_exact(&mut heard).unwrap();
@@ -308,7 +308,7 @@ fn the_first_byte_distinguishes_tls_from_plaintext() {
 
     let (mut plain, accepted) = sockets();
     let server = Stream::accept(accepted, &of, false);
-    server.set_read_timeout(Some(PATIENCE));
+    server.set_read_timeout(Some(TIMEOUT));
     plain.write_all(b"ruok").unwrap();
     assert!((&server).read(&mut heard).unwrap_err().to_string().contains("plaintext connection to a TLS port"));
 }
@@ -322,7 +322,7 @@ fn non_tls_bytes_end_only_their_connection() {
     {
         let (mut peer, accepted) = sockets();
         let server = Stream::accept(accepted, &of, false);
-        server.set_read_timeout(Some(PATIENCE));
+        server.set_read_timeout(Some(TIMEOUT));
         peer.write_all(noise).unwrap();
         peer.shutdown(Shutdown::Write).unwrap();
         assert!((&server).read(&mut [0; 4]).is_err(), "{noise:?}");
@@ -338,20 +338,20 @@ fn changed_files_apply_to_the_next_handshake_unless_invalid() {
     let of = Arc::new(Context::for_both(options, Reload::WhenChanged).unwrap());
     let subject = |of: &Arc<Context>| {
         let (client, server) = streams(of, of);
-        let client = thread::spawn(move || client.finish_handshake(PATIENCE).map(|()| client.peer_subject()));
-        server.finish_handshake(PATIENCE).unwrap();
+        let client = thread::spawn(move || client.finish_handshake(TIMEOUT).map(|()| client.peer_subject()));
+        server.finish_handshake(TIMEOUT).unwrap();
         client.join().unwrap().unwrap().unwrap()
     };
     assert_eq!(subject(&of), "CN=a");
     let newer = issuer.member("newer", &["localhost"]).key_store.unwrap().path;
     std::fs::rename(newer, &path).unwrap();
-    let end = Instant::now() + PATIENCE;
+    let end = Instant::now() + TIMEOUT;
     while subject(&of) != "CN=newer" {
         assert!(Instant::now() < end, "it was not read again");
         thread::sleep(Duration::from_millis(50));
     }
     std::fs::write(&path, "half of a").unwrap();
-    thread::sleep(crate::context::LOOK_PAUSE);
+    thread::sleep(crate::context::RELOAD_INTERVAL);
     assert_eq!(subject(&of), "CN=newer");
 }
 

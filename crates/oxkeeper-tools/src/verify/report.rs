@@ -2,9 +2,9 @@
 
 use super::files::{FileReport, State};
 use oxkeeper_storage::findings::{Finding, Weight};
-use oxkeeper_storage::recover::Recovered;
 use oxkeeper_storage::recovery::accept_loss::advice;
 use oxkeeper_storage::recovery::resolve::{ZOO_CFG, keep_advice, quoted_path};
+use oxkeeper_storage::recovery::startup::Recovered;
 use oxkeeper_storage::{RecoverOptions, StorageError};
 use oxkeeper_types::Zxid;
 use serde::ser::SerializeMap;

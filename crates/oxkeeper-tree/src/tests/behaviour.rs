@@ -8,15 +8,15 @@ use oxkeeper_types::acl::open_acl;
 use oxkeeper_types::*;
 
 /// A tree that numbers its transactions consecutively, all by session 7.
-struct Story {
+struct Fixture {
     tree: Tree,
     zxid: i64,
     changes: Vec<Change>,
 }
 
-impl Story {
-    fn new() -> Story {
-        Story { tree: Tree::new(options()), zxid: 0, changes: vec![] }
+impl Fixture {
+    fn new() -> Fixture {
+        Fixture { tree: Tree::new(options()), zxid: 0, changes: vec![] }
     }
     fn apply(&mut self, txn: Txn) -> Applied {
         self.zxid += 1;
@@ -69,8 +69,8 @@ fn a_new_tree_has_zookeepers_counts() {
 }
 
 #[test]
-fn odd_paths_lead_nowhere_and_the_root_has_two_names() {
-    let mut story = Story::new();
+fn malformed_paths_find_nothing_and_the_root_has_two_names() {
+    let mut story = Fixture::new();
     story.create("/a", None);
     for path in ["a", "//a", "/a/", "/a//", "//", "/a/b", "zookeeper"] {
         assert!(!story.tree.contains(path), "{path}");
@@ -81,7 +81,7 @@ fn odd_paths_lead_nowhere_and_the_root_has_two_names() {
 
 #[test]
 fn the_parent_counts_creates_and_shows_changes() {
-    let mut story = Story::new();
+    let mut story = Fixture::new();
     story.create("/a", None);
     story.create("/a/x", None);
     story.create("/a/y", None);
@@ -93,7 +93,7 @@ fn the_parent_counts_creates_and_shows_changes() {
 
 #[test]
 fn null_and_empty_data_are_distinct() {
-    let mut story = Story::new();
+    let mut story = Fixture::new();
     story.create("/null", None);
     story.create("/empty", Some(b""));
     assert_eq!(story.tree.node("/null").unwrap().data(), None);
@@ -102,11 +102,11 @@ fn null_and_empty_data_are_distinct() {
 
 #[test]
 fn changes_carry_the_acl_that_guards_them() {
-    let mut story = Story::new();
+    let mut story = Fixture::new();
     story.apply(create("/p", None, read_by("parent"), false));
     let applied = story.apply(create("/p/c", Some(b"x"), read_by("child"), false));
     assert_eq!((applied.path.as_deref(), applied.stat.unwrap().data_length), (Some("/p/c"), 1));
-    let guards = |story: &Story| {
+    let guards = |story: &Fixture| {
         let guard = |c: &Change| (c.kind, c.path.clone(), c.acl.as_ref().unwrap()[0].id.id.clone());
         story.changes.iter().map(guard).collect::<Vec<_>>()
     };
@@ -122,7 +122,7 @@ fn changes_carry_the_acl_that_guards_them() {
 
 #[test]
 fn closing_a_session_deletes_in_the_order_of_the_transaction_then_the_rest() {
-    let mut story = Story::new();
+    let mut story = Fixture::new();
     story.apply(Txn::CreateSession { timeout_ms: 5000 });
     assert_eq!(story.tree.sessions().get(SessionId(7)), Some(Millis(5000)));
     story.create("/d", None);
@@ -144,7 +144,7 @@ fn closing_a_session_deletes_in_the_order_of_the_transaction_then_the_rest() {
 
 #[test]
 fn a_multi_has_one_zxid_and_a_failed_one_does_nothing() {
-    let mut story = Story::new();
+    let mut story = Fixture::new();
     let applied = story.apply(Txn::Multi(vec![
         Txn::Check { path: "/".into(), version: -1 },
         create("/m", None, open_acl(), false),
@@ -166,8 +166,8 @@ fn a_multi_has_one_zxid_and_a_failed_one_does_nothing() {
 }
 
 #[test]
-fn parts_beside_an_error_become_errors() {
-    let mut story = Story::new();
+fn an_error_fails_every_part_of_a_multi() {
+    let mut story = Fixture::new();
     let part = |path| create(path, None, open_acl(), false);
     let applied = story.apply(Txn::Multi(vec![part("/a"), Txn::Error { code: -101 }, part("/b")]));
     let parts: Vec<_> = applied.multi.iter().map(|a| (a.op, a.error.number())).collect();
@@ -177,7 +177,7 @@ fn parts_beside_an_error_become_errors() {
 
 #[test]
 fn quota_usage_follows_without_touching_the_stat() {
-    let mut story = Story::new();
+    let mut story = Fixture::new();
     story.create("/a", Some(b"12345"));
     story.create("/a/b", Some(b"123"));
     let digest = story.tree.digest();
@@ -210,7 +210,7 @@ fn quota_usage_follows_without_touching_the_stat() {
 
 #[test]
 fn reaper_finds_used_containers_and_overdue_ttl_nodes() {
-    let mut story = Story::new();
+    let mut story = Fixture::new();
     let container =
         |path: &str| Txn::CreateContainer { path: path.into(), data: None, acl: open_acl(), parent_cversion: -1 };
     story.apply(container("/used"));
@@ -218,7 +218,7 @@ fn reaper_finds_used_containers_and_overdue_ttl_nodes() {
     story.create("/used/x", None);
     let (path, acl) = ("/ttl".to_owned(), open_acl());
     story.apply(Txn::CreateTtl { path, data: None, acl, parent_cversion: -1, ttl_ms: 500 });
-    let candidates = |story: &Story, now, never| story.tree.reaper_candidates(Millis(now), Millis(never));
+    let candidates = |story: &Fixture, now, never| story.tree.reaper_candidates(Millis(now), Millis(never));
     assert!(candidates(&story, 4500, 0).is_empty());
     story.delete("/used/x");
     assert_eq!(candidates(&story, 4501, 0), ["/used", "/ttl"]);
@@ -233,7 +233,7 @@ fn reaper_finds_used_containers_and_overdue_ttl_nodes() {
 
 #[test]
 fn the_config_node_is_filled_without_a_transaction() {
-    let mut story = Story::new();
+    let mut story = Fixture::new();
     let digest = story.tree.digest();
     story.tree.write_config("server.1=x", Zxid(0x100), Millis(5));
     let stat = story.tree.node("/zookeeper/config").unwrap().stat();
@@ -243,7 +243,7 @@ fn the_config_node_is_filled_without_a_transaction() {
 
 #[test]
 fn stale_ephemerals_go_after_recovery() {
-    let mut story = Story::new();
+    let mut story = Fixture::new();
     story.create_ephemeral("/left");
     assert_eq!(story.tree.remove_stale_ephemerals(), [SessionId(7)]);
     assert!(!story.tree.contains("/left"));
@@ -254,7 +254,7 @@ fn stale_ephemerals_go_after_recovery() {
 
 #[test]
 fn the_digest_is_logged_every_128_zxids_and_mismatches_are_counted() {
-    let mut story = Story::new();
+    let mut story = Fixture::new();
     for n in 0..300 {
         story.create(&format!("/n{n}"), None);
     }
@@ -273,7 +273,7 @@ fn the_digest_is_logged_every_128_zxids_and_mismatches_are_counted() {
 
 #[test]
 fn a_logged_digest_is_the_trees_at_its_zxid() {
-    let mut story = Story::new();
+    let mut story = Fixture::new();
     for n in 1..=128 {
         story.create(&format!("/n{n}"), None);
     }
@@ -285,7 +285,7 @@ fn a_logged_digest_is_the_trees_at_its_zxid() {
 
 #[test]
 fn the_last_1024_digests_are_kept() {
-    let mut story = Story::new();
+    let mut story = Fixture::new();
     for zxid in [128, 256, 300, 128 * 1024, 128 * 1025] {
         story.zxid = zxid - 1;
         story.apply(Txn::Error { code: -101 });
@@ -300,7 +300,7 @@ fn the_last_1024_digests_are_kept() {
 
 /// The tree after `/a`, `/b` and `/c`, with the digest of a snapshot awaited from behind `/a` on.
 fn with_awaited(zxid: i64, digest: u64, snapshot: i64) -> (Tree, Vec<DigestCheck>) {
-    let mut story = Story::new();
+    let mut story = Fixture::new();
     story.create("/a", None);
     story.tree.await_snapshot_digest(Zxid(zxid), DIGEST_VERSION, digest, Zxid(snapshot));
     let checks = ["/b", "/c"].map(|path| {
@@ -399,7 +399,7 @@ fn a_node_with_an_unlisted_acl_denies_access_until_replay() {
 
 #[test]
 fn writing_the_config_tolerates_a_missing_system_node() {
-    let mut story = Story::new();
+    let mut story = Fixture::new();
     for path in ["/zookeeper/config", "/zookeeper/quota", "/zookeeper"] {
         assert_eq!(story.delete(path).error, ErrorCode::Ok);
     }
@@ -409,7 +409,7 @@ fn writing_the_config_tolerates_a_missing_system_node() {
 
 #[test]
 fn a_deep_tree_is_walked_without_deep_recursion() {
-    let mut story = Story::new();
+    let mut story = Fixture::new();
     let mut path = String::new();
     for _ in 0..5000 {
         path.push_str("/d");
@@ -420,7 +420,7 @@ fn a_deep_tree_is_walked_without_deep_recursion() {
 
 #[test]
 fn an_image_costs_memory_only_for_what_changes() {
-    let mut story = Story::new();
+    let mut story = Fixture::new();
     for n in 0..1000 {
         story.create(&format!("/n{n}"), None);
     }

@@ -125,7 +125,7 @@ proptest! {
     #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    fn images_hold_the_moment_of_their_freeze(events in events()) {
+    fn images_show_the_tree_as_it_was_frozen(events in events()) {
         let (mut tree, mut model, mut n) = (Tree::new(options()), Model::new(), 0);
         let mut images: Vec<Draining> = Vec::new();
         for event in events {

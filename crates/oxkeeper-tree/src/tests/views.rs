@@ -46,7 +46,7 @@ proptest! {
     #![proptest_config(ProptestConfig { failure_persistence: None, cases: 100, ..ProptestConfig::default() })]
 
     #[test]
-    fn views_hold_the_moment_at_which_they_began(ops in history(true, 80), raw in any::<bool>()) {
+    fn views_show_the_tree_as_it_was_when_they_began(ops in history(true, 80), raw in any::<bool>()) {
         let (mut tree, mut model) = (Tree::new(options()), Model::new());
         let (mut paths, mut views) = (BTreeSet::from(["/".to_owned(), "/a/".to_owned()]), Vec::new());
         let mut used = Vec::new();

@@ -62,7 +62,7 @@ fn groups_and_weights_follow_the_members() {
 }
 
 #[test]
-fn voters_and_observers_are_told_apart() {
+fn distinguishes_voters_from_observers() {
     let e = ensemble("server.1=a:1:2\nserver.2=b:1:2:observer\nserver.3=c:1:2:participant\nversion=ff").unwrap();
     assert_eq!(e.voters().map(|m| m.id.0).collect::<Vec<_>>(), [1, 3]);
     assert_eq!(e.observers().map(|m| m.id.0).collect::<Vec<_>>(), [2]);
@@ -71,7 +71,7 @@ fn voters_and_observers_are_told_apart() {
 }
 
 #[test]
-fn a_static_client_address_is_no_part_of_the_text() {
+fn a_static_client_address_is_not_in_the_text() {
     let mut e = ensemble("server.1=a:1:2").unwrap();
     let member = e.member_mut(ServerId(1)).unwrap();
     member.client = Some(HostPort::any(2181));

@@ -50,7 +50,7 @@ pub fn run(arguments: &CheckArguments) -> ExitCode {
             eprintln!("cannot write the report: {error}");
             ExitCode::FAILURE
         }
-        _ if report.is_go() => ExitCode::SUCCESS,
+        _ if report.has_passed() => ExitCode::SUCCESS,
         _ => ExitCode::FAILURE,
     }
 }

@@ -33,7 +33,7 @@ impl Report {
         Section { report: self, check }
     }
 
-    pub fn is_go(&self) -> bool {
+    pub fn has_passed(&self) -> bool {
         self.count(Status::Fail) == 0
     }
 
@@ -45,14 +45,14 @@ impl Report {
         let findings = self.0.iter().map(|Finding { check, status, message }| {
             json!({ "check": check, "status": status.label().to_lowercase(), "message": message })
         });
-        format!("{:#}", json!({ "go": self.is_go(), "findings": findings.collect::<Vec<_>>() }))
+        format!("{:#}", json!({ "go": self.has_passed(), "findings": findings.collect::<Vec<_>>() }))
     }
 
     pub fn table(&self) -> String {
         let rows = self.0.iter().map(|Finding { check, status, message }| {
             format!("{:<6}{check:<13}{}\n", status.label(), printable(message))
         });
-        let verdict = if self.is_go() { "GO" } else { "NO-GO" };
+        let verdict = if self.has_passed() { "GO" } else { "NO-GO" };
         let (failures, warnings) = (self.count(Status::Fail), self.count(Status::Warn));
         format!("{}\n{verdict} (failures: {failures}, warnings: {warnings})", rows.collect::<String>())
     }

@@ -107,7 +107,7 @@ mod tests {
     }
 
     #[test]
-    fn objects_hold_the_same() {
+    fn json_lines_have_the_same_fields() {
         let format = LineFormat { my_id: String::new(), zone: TimeZone::UTC, json: true, has_color: false };
         let text = written(&format, "a \"b\"\n");
         assert_eq!(text.matches('\n').count(), 1);

@@ -13,7 +13,7 @@ const QUORUM_PORT_OFFSET: u16 = 700;
 const ELECTION_PORT_OFFSET: u16 = 1700;
 const ADMIN_PORT_OFFSET: u16 = 2700;
 /// Log lines to show for a server that failed to start.
-const LAST_WORDS: usize = 12;
+const LOG_TAIL_LINES: usize = 12;
 
 /// The ports and paths of one server.
 #[derive(Clone, Debug)]
@@ -159,10 +159,10 @@ impl Member {
     }
 
     /// The end of its log.
-    pub fn last_words(&self) -> String {
+    pub fn log_tail(&self) -> String {
         let text = fs::read_to_string(&self.log).unwrap_or_default();
         let lines: Vec<&str> = text.lines().collect();
-        lines[lines.len().saturating_sub(LAST_WORDS)..].join("\n")
+        lines[lines.len().saturating_sub(LOG_TAIL_LINES)..].join("\n")
     }
 }
 

@@ -15,14 +15,14 @@ pub enum Health {
     Silent,
     /// There is no leader.
     Electing,
-    Serving(Figures),
+    Serving(Metrics),
     /// The process has exited, with this status.
     Ended(String),
 }
 
 /// The statistics of a serving server.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Figures {
+pub struct Metrics {
     pub mode: String,
     pub connections: u64,
     pub nodes: u64,
@@ -37,7 +37,7 @@ impl Health {
         matches!(self, Health::Serving(_))
     }
     pub fn is_leading(&self) -> bool {
-        matches!(self, Health::Serving(figures) if figures.mode == "leader")
+        matches!(self, Health::Serving(metrics) if metrics.mode == "leader")
     }
     /// The part whose changes are printed when the output is not a terminal.
     pub fn summary(&self) -> String {
@@ -45,17 +45,17 @@ impl Health {
             Health::Starting => "starting".into(),
             Health::Silent => "not responding".into(),
             Health::Electing => "electing a leader".into(),
-            Health::Serving(figures) => match figures.synced_followers {
-                Some(followers) => format!("{}, {followers} followers in sync", figures.mode),
-                None => figures.mode.clone(),
+            Health::Serving(metrics) => match metrics.synced_followers {
+                Some(followers) => format!("{}, {followers} followers in sync", metrics.mode),
+                None => metrics.mode.clone(),
             },
             Health::Ended(how) => how.clone(),
         }
     }
     /// The full status line.
     pub fn line(&self) -> String {
-        let Health::Serving(figures) = self else { return self.summary() };
-        let Figures { connections, nodes, average_latency, outstanding, .. } = figures;
+        let Health::Serving(metrics) = self else { return self.summary() };
+        let Metrics { connections, nodes, average_latency, outstanding, .. } = metrics;
         format!(
             "{:<27} {connections} clients, {nodes} znodes, {average_latency} ms, {outstanding} waiting",
             self.summary()
@@ -66,8 +66,8 @@ impl Health {
 /// Queries the server. `before` distinguishes one that has not responded yet from one that has stopped responding.
 pub fn ask(port: u16, before: &Health) -> Health {
     match four_letter::ask("127.0.0.1", port, &None, "mntr", ASK_TIMEOUT) {
-        Ok(text) => match figures(&text) {
-            Some(figures) => Health::Serving(figures),
+        Ok(text) => match metrics(&text) {
+            Some(metrics) => Health::Serving(metrics),
             None => Health::Electing,
         },
         Err(_) if *before == Health::Starting => Health::Starting,
@@ -76,10 +76,10 @@ pub fn ask(port: u16, before: &Health) -> Health {
 }
 
 /// `None` if the server is not serving.
-fn figures(text: &str) -> Option<Figures> {
+fn metrics(text: &str) -> Option<Metrics> {
     let all: BTreeMap<&str, &str> = text.lines().filter_map(|line| line.split_once('\t')).collect();
     let number = |name: &str| all.get(name).and_then(|value| value.parse().ok());
-    Some(Figures {
+    Some(Metrics {
         mode: (*all.get("zk_server_state")?).to_owned(),
         // Do not count this query's connection.
         connections: number("zk_num_alive_connections").unwrap_or(1u64).saturating_sub(1),
@@ -98,10 +98,10 @@ mod tests {
     fn health_is_parsed_from_mntr() {
         let text = "zk_server_state\tleader\nzk_num_alive_connections\t3\nzk_znode_count\t7\nzk_avg_latency\t0.5\n\
                     zk_outstanding_requests\t0\nzk_synced_followers\t2\n";
-        let health = Health::Serving(figures(text).unwrap());
+        let health = Health::Serving(metrics(text).unwrap());
         assert!(health.is_leading() && health.is_serving());
         assert_eq!(health.summary(), "leader, 2 followers in sync");
         assert!(health.line().ends_with("2 clients, 7 znodes, 0.5 ms, 0 waiting"), "{}", health.line());
-        assert_eq!(figures("This ZooKeeper instance is not currently serving requests\n"), None);
+        assert_eq!(metrics("This ZooKeeper instance is not currently serving requests\n"), None);
     }
 }

@@ -20,13 +20,13 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
 /// The interval of health queries.
-const LOOK_EVERY: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// The interval during start-up.
-const START_LOOK_EVERY: Duration = Duration::from_millis(50);
+const START_POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// The time limit for all servers to start serving.
-const START_PATIENCE: Duration = Duration::from_secs(60);
+const START_TIMEOUT: Duration = Duration::from_secs(60);
 /// The time from SIGTERM to SIGKILL.
-const STOP_PATIENCE: Duration = Duration::from_secs(30);
+const STOP_TIMEOUT: Duration = Duration::from_secs(30);
 
 #[derive(Args)]
 pub struct QuickstartArguments {
@@ -104,28 +104,28 @@ impl Ensemble {
     }
 
     fn wait_until_served(&mut self) -> Result<(), String> {
-        let end = Instant::now() + START_PATIENCE;
+        let end = Instant::now() + START_TIMEOUT;
         loop {
             self.look();
             if self.stopping.load(Relaxed) {
                 return Ok(());
             }
             if let Some(server) = self.servers.iter().find(|server| server.ended.is_some()) {
-                return Err(format!("{}\n{}", server.how_it_ended(), server.member.last_words()));
+                return Err(format!("{}\n{}", server.exit_text(), server.member.log_tail()));
             }
             if self.servers.iter().all(|server| server.health.is_serving()) {
                 return Ok(());
             }
             if Instant::now() > end {
                 let late = self.servers.iter().find(|server| !server.health.is_serving()).expect("not all serve");
-                let seconds = START_PATIENCE.as_secs();
+                let seconds = START_TIMEOUT.as_secs();
                 return Err(format!(
                     "server {} is not serving after {seconds} s; its log is {}",
                     late.member.id,
                     late.member.log.display()
                 ));
             }
-            std::thread::sleep(START_LOOK_EVERY);
+            std::thread::sleep(START_POLL_INTERVAL);
         }
     }
 
@@ -138,7 +138,7 @@ impl Ensemble {
         while !self.stopping.load(Relaxed) && self.servers.iter().any(|server| server.ended.is_none()) {
             self.look();
             screen.show(&self.states());
-            self.sleep(LOOK_EVERY);
+            self.sleep(POLL_INTERVAL);
         }
         screen.leave();
         let none_left = self.servers.iter().all(|server| server.ended.is_some());
@@ -164,7 +164,7 @@ impl Ensemble {
                 server.ended = server.child.try_wait().unwrap_or(None);
             }
             server.health = match server.ended {
-                Some(_) => Health::Ended(server.how_it_ended()),
+                Some(_) => Health::Ended(server.exit_text()),
                 None => health::ask(server.member.client_port, &server.health),
             };
         }
@@ -185,7 +185,7 @@ impl Ensemble {
         for server in self.servers.iter().filter(|server| server.ended.is_none()) {
             signal(server.child.id());
         }
-        let end = Instant::now() + STOP_PATIENCE;
+        let end = Instant::now() + STOP_TIMEOUT;
         for server in self.servers.iter_mut().filter(|server| server.ended.is_none()) {
             while matches!(server.child.try_wait(), Ok(None)) {
                 if Instant::now() > end {
@@ -202,7 +202,7 @@ impl Ensemble {
 }
 
 impl Server {
-    fn how_it_ended(&self) -> String {
+    fn exit_text(&self) -> String {
         match self.ended.map(|status| (status.code(), status)) {
             None => "running".into(),
             Some((Some(code), _)) => {

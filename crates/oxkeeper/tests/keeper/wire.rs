@@ -1,6 +1,6 @@
 //! A client that sends raw frames. It encodes Keeper's requests itself, so that it shares no mistake with the server.
 
-use crate::processes::PATIENCE;
+use crate::processes::TIMEOUT;
 use oxkeeper_proto::jute::{Reader, Writer, read_stat};
 use oxkeeper_types::{ErrorCode, Stat, Zxid};
 use std::io::{ErrorKind, Read, Write};
@@ -105,7 +105,7 @@ pub struct Wire {
 impl Wire {
     pub fn plain(port: u16) -> Wire {
         let mut wire = Wire { socket: TcpStream::connect(("127.0.0.1", port)).unwrap() };
-        wire.socket.set_read_timeout(Some(PATIENCE)).unwrap();
+        wire.socket.set_read_timeout(Some(TIMEOUT)).unwrap();
         wire.socket.set_nodelay(true).unwrap();
         wire.socket.write_all(&sized([vec![0; 12], int(600_000), vec![0; 8], sized([0; 16])].concat())).unwrap();
         wire.frame();

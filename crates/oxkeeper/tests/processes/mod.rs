@@ -14,7 +14,7 @@ use std::time::Duration;
 
 pub use oxkeeper_launcher::{Proxy, Random, ask, eventually};
 
-pub const PATIENCE: Duration = launcher::TIMEOUT;
+pub const TIMEOUT: Duration = launcher::TIMEOUT;
 
 pub struct Scratch(pub PathBuf, tempfile::TempDir);
 

@@ -1,6 +1,6 @@
 //! A terminal emulator of a chosen size that runs a program.
 
-use super::PATIENCE;
+use super::TIMEOUT;
 use rexpect::process::PtyProcess;
 use rustix::termios::{LocalModes, Winsize, tcgetattr, tcsetwinsize};
 use std::fs::File;
@@ -50,7 +50,7 @@ impl Window {
     }
     /// Waits until the screen satisfies `is_so`.
     pub fn becomes(&self, what: &str, is_so: impl Fn(&vt100::Screen) -> bool) {
-        let end = Instant::now() + PATIENCE;
+        let end = Instant::now() + TIMEOUT;
         while !is_so(&self.screen()) {
             assert!(Instant::now() < end, "never: {what}\n{}", self.rows().join("\n"));
             std::thread::sleep(Duration::from_millis(10));

@@ -1,7 +1,7 @@
 //! Scripted ensemble members: their votes, and the quorum port's packets, as a learner or a leader.
 #![allow(dead_code)]
 
-use crate::processes::{PATIENCE, Trio, eventually};
+use crate::processes::{TIMEOUT, Trio, eventually};
 use bytes::{Bytes, BytesMut};
 use oxkeeper_proto::election::{Greeting, Notification, PeerState};
 use oxkeeper_proto::quorum::{AckEpoch, LEARNER_PROTOCOL, LearnerInfo, Packet, PacketRead, read};
@@ -28,8 +28,8 @@ impl Link {
     fn of(socket: TcpStream) -> Link {
         socket.set_nonblocking(false).unwrap();
         socket.set_nodelay(true).unwrap();
-        socket.set_read_timeout(Some(PATIENCE)).unwrap();
-        socket.set_write_timeout(Some(PATIENCE)).unwrap();
+        socket.set_read_timeout(Some(TIMEOUT)).unwrap();
+        socket.set_write_timeout(Some(TIMEOUT)).unwrap();
         Link { socket, buffer: BytesMut::new() }
     }
     pub fn dial(port: u16) -> Link {

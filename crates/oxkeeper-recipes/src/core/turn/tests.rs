@@ -42,7 +42,7 @@ fn next<M: Machine<Output: std::fmt::Debug>>(machine: &mut M, input: Input) -> S
 }
 
 const CREATE: &str = "create /lock/_c_me-lock- EphemeralSequential";
-const LOOK: &str = "children /lock";
+const LIST: &str = "children /lock";
 
 #[test]
 fn watches_the_predecessor_and_acquires_after_its_deletion() {
@@ -51,19 +51,19 @@ fn watches_the_predecessor_and_acquires_after_its_deletion() {
     assert_eq!(next(&mut turn, refused(ErrorCode::NoNode)), "create /lock Container");
     assert_eq!(next(&mut turn, refused(ErrorCode::Unimplemented)), "create /lock Persistent");
     assert_eq!(next(&mut turn, refused(ErrorCode::NodeExists)), CREATE);
-    assert_eq!(next(&mut turn, done()), LOOK);
+    assert_eq!(next(&mut turn, done()), LIST);
     let line = ["_c_a-lock-0000000001", "_c_me-lock-0000000003", "_c_b-lock-0000000002"];
     assert_eq!(next(&mut turn, names(&line)), "exists /lock/_c_b-lock-0000000002 true");
     assert_eq!(next(&mut turn, stat(SessionId(8), 5)), "wait");
-    assert_eq!(next(&mut turn, Input::Changed(EventType::NodeDeleted)), LOOK);
+    assert_eq!(next(&mut turn, Input::Changed(EventType::NodeDeleted)), LIST);
     assert_eq!(next(&mut turn, names(&line[1..2])), "exists /lock/_c_me-lock-0000000003 false");
     let Ok(Step::Done(placed)) = turn.step(stat(ME, 9)) else { panic!("the node is ours and in front") };
     assert_eq!(placed, Placed { node: "/lock/_c_me-lock-0000000003".into(), fence: Zxid(9) });
 
     let mut leave = turn.leave();
-    assert_eq!(next(&mut leave, Input::Begin), LOOK);
+    assert_eq!(next(&mut leave, Input::Begin), LIST);
     assert_eq!(next(&mut leave, names(&line)), "delete /lock/_c_me-lock-0000000003");
-    assert_eq!(next(&mut leave, lost()), LOOK);
+    assert_eq!(next(&mut leave, lost()), LIST);
     assert_eq!(next(&mut leave, names(&line)), "delete /lock/_c_me-lock-0000000003");
     assert_eq!(next(&mut leave, refused(ErrorCode::NoNode)), "()");
 }
@@ -72,9 +72,9 @@ fn watches_the_predecessor_and_acquires_after_its_deletion() {
 fn a_create_without_a_response_is_found_or_retried_without_duplicates() {
     let mut turn = turn();
     next(&mut turn, Input::Begin);
-    assert_eq!(next(&mut turn, lost()), LOOK);
+    assert_eq!(next(&mut turn, lost()), LIST);
     assert_eq!(next(&mut turn, names(&["_c_a-lock-0000000001"])), CREATE, "it may come yet, or never");
-    assert_eq!(next(&mut turn, done()), LOOK);
+    assert_eq!(next(&mut turn, done()), LIST);
     let both = ["_c_me-lock-0000000003", "_c_me-lock-0000000002"];
     assert_eq!(next(&mut turn, names(&both)), "delete /lock/_c_me-lock-0000000003");
     assert_eq!(next(&mut turn, lost()), "exists /lock/_c_me-lock-0000000002 false");
@@ -88,7 +88,7 @@ fn withdrawing_during_a_create_orders_the_listing_after_it() {
     let mut leave = turn.leave();
     assert_eq!(next(&mut leave, Input::Begin), BARRIER);
     assert_eq!(next(&mut leave, lost()), BARRIER);
-    assert_eq!(next(&mut leave, refused(ErrorCode::NoNode)), LOOK);
+    assert_eq!(next(&mut leave, refused(ErrorCode::NoNode)), LIST);
     assert_eq!(next(&mut leave, names(&[])), "()");
     next(&mut turn, lost());
     next(&mut turn, names(&["_c_me-lock-0000000002"]));
@@ -104,7 +104,7 @@ fn a_node_of_another_session_is_waited_for() {
     next(&mut turn, names(&["_c_me-lock-0000000001"]));
     assert_eq!(next(&mut turn, stat(SessionId(6), 3)), "exists /lock/_c_me-lock-0000000001 true");
     assert_eq!(next(&mut turn, stat(SessionId(6), 3)), "wait");
-    assert_eq!(next(&mut turn, Input::Changed(EventType::NodeDeleted)), LOOK);
+    assert_eq!(next(&mut turn, Input::Changed(EventType::NodeDeleted)), LIST);
     assert_eq!(next(&mut turn, names(&[])), CREATE);
 }
 

@@ -87,7 +87,7 @@ fn reads_instances_of_other_clients() {
 }
 
 #[test]
-fn an_address_is_put_together_from_its_parts() {
+fn builds_an_address_from_its_parts() {
     let text =
         "{scheme}://{address}:{port}:{ssl-port}/{ name }/{id}/{registration-time-utc}/{service-type}/{[}x{]}{what}";
     let mut of = ServiceInstance { uri_spec: Some(text.parse().unwrap()), ..instance::<()>(None) };

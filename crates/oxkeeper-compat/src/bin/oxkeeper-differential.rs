@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 const USAGE: &str = "\
-oxkeeper-oracle: the same random requests on a reference server and on a candidate, compared byte for byte
+oxkeeper-differential: the same random requests on a reference server and on a candidate, compared byte for byte
 
   --programs N       programs to play (20)
   --requests N       steps in each (300)
@@ -98,7 +98,7 @@ fn main() -> ExitCode {
             return ExitCode::SUCCESS;
         }
         Err(message) => {
-            eprintln!("oxkeeper-oracle: {message}");
+            eprintln!("oxkeeper-differential: {message}");
             return ExitCode::from(2);
         }
     };
@@ -112,7 +112,7 @@ fn check_departures(o: &Options) -> ExitCode {
             let result = match Server::start(kind, &ServerConfig::default()) {
                 Ok(server) => departures::check(departure, server.address, kind.is_java()),
                 Err(e) => {
-                    eprintln!("oxkeeper-oracle: {e}");
+                    eprintln!("oxkeeper-differential: {e}");
                     return ExitCode::from(2);
                 }
             };
@@ -189,7 +189,7 @@ fn work(o: &Options, progress: &Progress) {
             Err(text) => {
                 progress.broken.fetch_add(1, Ordering::Relaxed);
                 let _printing = progress.print.lock();
-                eprintln!("oxkeeper-oracle: seed {seed}: {text}");
+                eprintln!("oxkeeper-differential: seed {seed}: {text}");
             }
         }
     }

@@ -11,15 +11,15 @@ use x509_parser::prelude::X509Certificate;
 
 /// The newest list of each scope that one source has delivered for one CA.
 #[derive(Debug)]
-pub(super) struct History {
+pub(super) struct NewestLists {
     ca: Vec<u8>,
     algorithms: WebPkiSupportedAlgorithms,
     newest: Mutex<Vec<Arc<Crl>>>,
 }
 
-impl History {
-    pub fn new(ca: &X509Certificate<'_>, algorithms: &WebPkiSupportedAlgorithms) -> History {
-        History { ca: ca.as_raw().to_vec(), algorithms: *algorithms, newest: Mutex::default() }
+impl NewestLists {
+    pub fn new(ca: &X509Certificate<'_>, algorithms: &WebPkiSupportedAlgorithms) -> NewestLists {
+        NewestLists { ca: ca.as_raw().to_vec(), algorithms: *algorithms, newest: Mutex::default() }
     }
 
     /// Remembers `lists`, and replaces those that an earlier delivery supersedes. Returns whether there were any.

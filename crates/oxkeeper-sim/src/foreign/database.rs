@@ -18,7 +18,7 @@ pub struct Base {
 type Earlier = (Base, Vec<(Zxid, Bytes)>);
 
 #[derive(Clone, Default)]
-pub struct History {
+pub struct Database {
     pub base: Base,
     pub log: Vec<(Zxid, Bytes)>,
     pub accepted: Epoch,
@@ -30,7 +30,7 @@ pub struct History {
     earlier: Option<Box<Earlier>>,
 }
 
-impl History {
+impl Database {
     /// The last transaction that was logged, or the snapshot's.
     pub fn last_logged(&self) -> Zxid {
         self.log.last().map_or(self.base.zxid, |(zxid, _)| *zxid)
@@ -100,8 +100,8 @@ pub(super) fn read(txn: &Bytes) -> TxnEntry {
 mod tests {
     use super::*;
 
-    fn history(counters: std::ops::RangeInclusive<u32>) -> History {
-        let mut history = History::default();
+    fn history(counters: std::ops::RangeInclusive<u32>) -> Database {
+        let mut history = Database::default();
         counters.for_each(|n| history.append(Zxid::new(Epoch(1), n), Bytes::new()));
         history
     }
