@@ -4,6 +4,8 @@ mod common;
 mod watched_disk;
 
 use common::*;
+use oxkeeper_client::{CreateMode, ErrorCode};
+use oxkeeper_server::{Role, Server, TestEnsemble};
 use oxkeeper_types::limits::DISK_BYTES_MAX;
 use std::net::TcpStream;
 use std::sync::Arc;
@@ -45,64 +47,37 @@ fn hung_disk_blocks_clients_with_bounded_memory() {
     sender.join().unwrap();
 }
 
-/// Three servers in this process.
-struct Trio {
-    servers: Vec<TestServer>,
-    gates: Vec<Gate>,
-}
-
-fn start() -> Trio {
-    let members = three_members();
-    let lines = format!("{members}tickTime=500\ninitLimit=20\nsyncLimit=6\nmaxSessionTimeout=60000");
-    let gates: Vec<Gate> = (0..3).map(|_| Gate::default()).collect();
-    let member = |n: usize| TestServer::start_member(Arc::new(gates[n].disk()), &lines, n + 1);
-    Trio { servers: (0..3).map(member).collect(), gates }
-}
-
-impl Trio {
-    fn mode(&self, n: usize) -> Option<String> {
-        let response = self.servers[n].query("srvr");
-        response.lines().find_map(|line| line.strip_prefix("Mode: ")).map(ToOwned::to_owned)
-    }
-    fn is(&self, n: usize, mode: &str) -> bool {
-        self.mode(n).as_deref() == Some(mode)
-    }
-    fn leader(&self) -> usize {
-        let mut found = None;
-        eventually("a leader and two followers", || {
-            found = (0..3).find(|n| self.is(*n, "leader"));
-            found.is_some() && (0..3).filter(|n| self.is(*n, "follower")).count() == 2
-        });
-        found.unwrap()
-    }
-    /// Retries on one server until the node exists.
-    fn create(&self, n: usize, path: &str) {
-        eventually(path, || {
-            let Ok(socket) = TcpStream::connect(self.servers[n].address) else { return false };
-            socket.set_read_timeout(Some(TIMEOUT)).unwrap();
-            // NodeExists (-110): an earlier attempt succeeded, but its response was lost.
-            let tried = std::panic::catch_unwind(|| Client::open(socket).call(&create(1, path, b"", 0)).error);
-            matches!(tried, Ok(0 | -110))
-        });
-    }
+/// Retries on one server until the node exists.
+fn create_on(server: &Server, path: &str) {
+    eventually(path, || {
+        let created = server.connect().map(|client| client.create(path, "", CreateMode::Persistent));
+        // An earlier attempt may have succeeded without a response.
+        created.is_ok_and(|result| result.err().is_none_or(|error| error.is(ErrorCode::NodeExists)))
+    });
 }
 
 #[test]
 fn leader_with_a_hung_disk_steps_down_and_later_follows() {
-    let trio = start();
-    let first = trio.leader();
-    trio.create(first, "/before");
-    let shut = trio.gates[first].shut();
+    let gates: [Gate; 3] = Default::default();
+    let gate = |id: i64| &gates[id as usize - 1];
+    let lines = "tickTime=500\ninitLimit=20\nsyncLimit=6\nmaxSessionTimeout=60000";
+    let builder =
+        TestEnsemble::builder().configure(|id, server| server.config_text(lines).disk(Arc::new(gate(id).disk())));
+    let ensemble = builder.start().unwrap();
+    let (first, member) = (ensemble.leader().unwrap(), |id| ensemble.member(id).unwrap());
+    let (hung, other) = (member(first), member(first % 3 + 1));
+    create_on(hung, "/before");
+    let shut = gate(first).shut();
     // The others are a quorum without its disk.
-    trio.create((first + 1) % 3, "/meanwhile");
-    eventually("another server leads", || (0..3).any(|n| n != first && trio.is(n, "leader")));
-    assert_eq!(trio.mode(first), None, "it does not serve");
-    trio.create((first + 1) % 3, "/after");
+    create_on(other, "/meanwhile");
+    eventually("another leader", || ensemble.ids().any(|id| id != first && member(id).role() == Some(Role::Leader)));
+    assert!(!hung.is_serving());
+    create_on(other, "/after");
     drop(shut);
-    eventually("it follows", || trio.is(first, "follower"));
-    trio.create(first, "/again");
-    let mut client = trio.servers[first].client();
-    for (xid, path) in ["/before", "/meanwhile", "/after", "/again"].iter().enumerate() {
-        assert_eq!(client.call(&get(xid as i32, path, false)).error, 0, "{path}");
+    eventually("it to follow", || hung.role() == Some(Role::Follower));
+    create_on(hung, "/again");
+    let client = hung.connect().unwrap();
+    for path in ["/before", "/meanwhile", "/after", "/again"] {
+        assert!(client.exists(path, false).unwrap().is_some(), "{path}");
     }
 }
