@@ -161,6 +161,17 @@ mod tests {
         (Snapshots::new(&Options { snap_count: 100, ..Options::default() }, is_proportional, 0, false), tree)
     }
 
+    #[test]
+    fn a_snapshot_may_finish_after_its_tree_was_replaced() {
+        let (mut snapshots, mut old) = schedule(0, false);
+        snapshots.start(&mut old, &mut Outputs::default());
+        let mut tree = Tree::new(Default::default());
+        tree.succeed(&old);
+        snapshots.on_done(None);
+        snapshots.thaw_released(&mut tree, Millis(0));
+        assert!(!snapshots.has_released());
+    }
+
     /// Logs 1 KB transactions until a snapshot is due. Returns their size and how often the log was rolled.
     fn log_until_due((snapshots, tree): &mut (Snapshots, Tree)) -> (usize, usize) {
         let mut out = Outputs::default();

@@ -4,6 +4,7 @@ mod peer_common;
 
 use oxkeeper_proto::election::{Greeting, Notification, PeerState};
 use oxkeeper_replica::output::PeerOutput;
+use oxkeeper_server::peer::learner_dial;
 use oxkeeper_types::{ServerId, Zxid};
 use peer_common::*;
 use std::io::Write;
@@ -409,4 +410,26 @@ fn established(port: u16) -> usize {
         .map(|line| line.split_whitespace().collect::<Vec<_>>())
         .filter(|f| f[1] == here && f[3] == "01")
         .count()
+}
+
+#[test]
+fn a_connection_to_the_leader_that_completes_after_a_role_change_is_closed() {
+    let port = free_port();
+    let (listener, queued) = full_port(port);
+    let members = [(1, address(port, free_port())), (2, address(free_port(), free_port()))];
+    let member = Member::start(options(2, &members));
+    learner_dial::begin(&member.shared, ServerId(1), Duration::ZERO);
+    // A dial that has not sent its SYN by then is cancelled earlier, and never connects.
+    std::thread::sleep(Duration::from_millis(200));
+    learner_dial::give_up(&member.shared);
+    drop(queued);
+    listener.set_nonblocking(true).unwrap();
+    let end = Instant::now() + Duration::from_secs(3);
+    while Instant::now() < end {
+        if let Ok((mut socket, _)) = listener.accept() {
+            socket.set_read_timeout(Some(TIMEOUT)).unwrap();
+            assert!(is_closed(&mut socket));
+        }
+        std::thread::sleep(Duration::from_millis(10));
+    }
 }

@@ -50,7 +50,7 @@ fn all() -> impl Iterator<Item = &'static Mutant> {
 /// Mutants that the simulator does not run or finds too rarely, by the arguments of `cargo test` that must find each.
 const UNIT_TESTED: &[(&str, &[&str])] = &[
     (
-        "-p oxkeeper-zab",
+        "-p oxkeeper-zab --lib",
         &[
             "cut-at-an-epoch",
             "dead-leader-elected",
@@ -70,6 +70,7 @@ const UNIT_TESTED: &[(&str, &[&str])] = &[
             "answered-behind-silence",
             "failover-hides-membership",
             "failover-without-barrier",
+            "held-request-not-touched",
             "image-of-the-old-tree",
             "list-of-the-tree-unread",
             "list-without-a-quorum",
@@ -77,6 +78,7 @@ const UNIT_TESTED: &[(&str, &[&str])] = &[
             "old-connection-read-on",
             "session-ids-again",
             "snapshot-named-for-commits",
+            "transfer-holds-strangers",
         ],
     ),
     (

@@ -38,4 +38,20 @@ pub const MUTANTS: &[Mutant] = &[
         like: "710",
         edits: &[("replica/src/transfer/attempt.rs", "owner != here", "false")],
     },
+    Mutant {
+        name: "transfer-holds-strangers",
+        what: "a paused leader holds the requests of a peer that has not joined",
+        like: "seed 1530",
+        edits: &[(
+            "replica/src/ensemble/leader_change.rs",
+            "if «self.is_from_non_learner(&input)» {\n            return Some(input);",
+            "false",
+        )],
+    },
+    Mutant {
+        name: "held-request-not-touched",
+        what: "a held request does not count as session activity",
+        like: "seed 11104",
+        edits: &[("replica/src/clients/mod.rs", "= &input {\n            «self.touch(request.session, now);»", "")],
+    },
 ];

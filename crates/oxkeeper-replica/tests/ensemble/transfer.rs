@@ -5,6 +5,7 @@ use oxkeeper_proto::client::ReconfigRequest;
 use oxkeeper_replica::transfer::{TransferError, TransferEvent, TransferGoal, is_transfer_packet};
 use oxkeeper_types::ensemble::Ensemble;
 use oxkeeper_types::{OpCode, ServerId};
+use oxkeeper_zab::LinkId;
 
 const DRAINED: i32 = 4;
 pub const PAUSE: i32 = 7;
@@ -292,4 +293,36 @@ fn a_transfer_is_refused_until_a_pending_reconfiguration_is_committed() {
         assert_eq!(move_leader(&mut c, via, operator, 2), "ok");
         assert_eq!(events(&mut c, via)[0], TransferEvent::Paused { target: ServerId(2) });
     }
+}
+
+#[test]
+fn a_paused_leader_refuses_the_request_of_a_peer_that_has_not_joined() {
+    let (mut c, leader) = serving(3, 0);
+    let (target, operator) = (followers(&c, leader)[0], c.client(leader));
+    transfer_until(&mut c, leader, operator, target, PAUSE);
+    let (link, closed) = (LinkId(9999), c.links_closed);
+    c.input(leader, Input::Peer(ZabInput::LearnerConnected { link }));
+    let request = Forwarded { session: SessionId(1), xid: Xid(1), op: SYNC, body: Bytes::new() };
+    c.input(leader, Input::Peer(ZabInput::Packet { link, packet: Packet::Request { request, auth: Arc::new([]) } }));
+    assert_eq!((c.servers[&leader].replica.held_inputs(), c.links_closed), (0, closed + 1));
+}
+
+#[test]
+fn a_held_request_counts_as_session_activity() {
+    let (mut c, leader) = serving(3, 0);
+    let [target, other] = followers(&c, leader)[..] else { panic!("two followers") };
+    let ((conn, session, _), operator) = (c.session(other), c.client(leader));
+    let is_reported = |c: &Cluster| {
+        let lists = |packet: &Packet| matches!(packet, Packet::Ping { touched: Some(all), .. } if all.iter().any(|one| one.session == session));
+        c.sent.iter().any(|(from, _, packet)| *from == other && lists(packet))
+    };
+    let start = c.now.monotonic;
+    c.run_until("the report of the handshake", |c| c.now.monotonic > start + Millis(2000));
+    transfer_until(&mut c, leader, operator, target, PAUSE);
+    c.frozen = Some(target);
+    c.run_until("the drain", |c| senders(c, DRAINED).any(|from| from == other));
+    write(&mut c, other, conn, 1);
+    assert!(!is_reported(&c));
+    c.run_until("the report", is_reported);
+    assert_eq!(c.servers[&other].replica.held_inputs(), 1);
 }

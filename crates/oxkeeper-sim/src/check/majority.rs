@@ -121,3 +121,28 @@ impl Checks {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::check::Leadership;
+
+    #[test]
+    fn a_membership_that_only_a_new_epoch_activates_replaces_the_voters() {
+        let options = RunOptions::scripted(3);
+        let list = Ensemble::from_text(&format!("{}\nversion=100000005", lines(2)), MemberRules::default()).unwrap();
+        for (adopted_by, is_violation) in [(2, false), (1, true)] {
+            let mut checks = Checks::new(&options);
+            checks.leaders.insert(Epoch(2), Leadership { by: 0, life: 0, history: Zxid::new(Epoch(1), 4) });
+            checks.majority.durable[..adopted_by].fill((Zxid::ZERO, Epoch(2)));
+            checks.on_membership_activated(0, &list);
+            checks.check_final_role(2, Mode::Observer);
+            assert_eq!(checks.majority.voters, Some(vec![0, 1]));
+            assert_eq!(checks.violation.is_some(), is_violation, "{:?}", checks.violation);
+        }
+    }
+
+    fn lines(voters: usize) -> String {
+        (1..=voters).map(|id| format!("server.{id}=10.0.0.{id}:2888:3888")).collect::<Vec<_>>().join("\n")
+    }
+}

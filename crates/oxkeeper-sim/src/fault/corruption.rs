@@ -56,6 +56,13 @@ fn flip_bit(bytes: &mut [u8], is_text: bool, r: &mut Random) {
 }
 
 impl World {
+    fn lose_file(&mut self, h: usize, path: &Path) {
+        self.hosts[h].disk.lose(path);
+        if let Some(running) = &mut self.hosts[h].running {
+            running.lost_file = path.file_name().map(|name| name.to_string_lossy().into_owned());
+        }
+    }
+
     pub(super) fn corrupt_file(&mut self, h: usize, seed: u64, restart_us: Option<u64>) {
         let r = &mut Random::new(seed, "damage");
         if let Some(us) = restart_us {
@@ -80,10 +87,7 @@ impl World {
         let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
         let what = match r.below(10) {
             0..3 => {
-                host.disk.lose(&path);
-                if let Some(running) = &mut self.hosts[h].running {
-                    running.lost_file = Some(name.clone());
-                }
+                self.lose_file(h, &path);
                 "is gone"
             }
             3..6 => {
@@ -102,6 +106,30 @@ impl World {
         if r.chance(30) {
             // Also crash while the leader's snapshot is installed.
             machine::with(|kernel| kernel.arm(h, Some((points::REPLACING[1], 1))));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_log_may_vanish_at_any_moment_of_recovery() {
+        for delay_us in (0..).step_by(100) {
+            let mut world = World::new(RunOptions::scripted(3), false);
+            assert!(world.run_until(2_500_000));
+            world.crash(0, Crash::Killed);
+            world.restart_after(0, 1);
+            assert!(world.run_until(world.now + 1 + delay_us));
+            if world.hosts[0].running.as_ref().is_some_and(|running| running.server.is_some()) {
+                return assert!(delay_us > 0);
+            }
+            let log = world.hosts[0].dirs.log_path(oxkeeper_types::Zxid(0x1_0000_0001));
+            world.lose_file(0, &log);
+            world.hosts[0].mark_corrupt();
+            assert!(world.run_until(world.now + 3_000_000), "after {delay_us} us: {:?}", world.check.violation);
+            assert!(world.hosts[0].running.as_ref().is_some_and(|running| running.server.is_some()));
         }
     }
 }

@@ -1,10 +1,11 @@
 //! A new membership, from its proposal to who leads by it.
 
-use crate::testing::{Bench, ensemble, hello, members, members_txn, z};
+use crate::testing::{Bench, durable, ensemble, hello, members, members_txn, z};
 use crate::{Input, LinkId, ZabOptions};
+use oxkeeper_proto::election::{Notification, PeerState};
 use oxkeeper_proto::quorum::{LearnerInfo, Packet};
-use oxkeeper_types::ServerId;
 use oxkeeper_types::ensemble::Ensemble;
+use oxkeeper_types::{Epoch, ServerId};
 
 /// Server 1 leads epoch 2; 2 and 3 vote, 4 observes, 5 is in no list and follows. Server N has link N.
 fn leader() -> Bench {
@@ -123,4 +124,21 @@ fn first_epoch_exceeds_membership_version() {
     propose(&mut l, &members(&[1, 2], &[], z(8, 1)));
     l.disk();
     assert!(l.ack(2, z(8, 1)).contains(&"members 8.1".to_string()));
+}
+
+#[test]
+fn an_observer_that_the_proposed_membership_promotes_counts_for_a_new_epoch() {
+    let mut options = ZabOptions::new(ServerId(1), ensemble());
+    (options.reconfig_enabled, options.last_seen) = (true, Some(members(&[1, 4], &[], z(1, 3))));
+    let mut l = Bench::with(options, durable(3));
+    let (state, leader, peer_epoch) = (PeerState::Looking, ServerId(1), Epoch(1));
+    let notification = Notification { state, leader, zxid: z(1, 3), round: 1, peer_epoch, version: 2, config: None };
+    l.step(Input::Notification { from: ServerId(4), notification });
+    l.elect(1);
+    l.join(2, 2, 1);
+    l.disk();
+    assert_eq!(l.zab.report().epoch, None, "the proposed membership has no quorum");
+    l.join(4, 4, 1);
+    l.disk();
+    assert_eq!(l.zab.report().epoch, Some(Epoch(2)));
 }
