@@ -268,7 +268,7 @@ fn run_mutants(arguments: &Arguments) -> ExitCode {
         }
     });
     let missed = missed.into_inner();
-    println!("{} of {} planted bugs found", bugs.len() - missed, bugs.len());
+    println!("{} of {} built-in mutants found", bugs.len() - missed, bugs.len());
     if missed == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 

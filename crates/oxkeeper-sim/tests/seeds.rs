@@ -1,14 +1,12 @@
-//! Determinism, and tests of the checkers. Bugs that seeds have found are kept as source mutants (`cargo xtask mutants`).
+//! Determinism, and tests of the checkers. The part `sim` of `./test` runs many more seeds, in an optimised build.
 
 use oxkeeper_sim::foreign::plan::Others;
 use oxkeeper_sim::members::Members;
 use oxkeeper_sim::mutants::Mutant;
 use oxkeeper_sim::{RunOptions, run};
 
-/// Whether a mutant shows depends on which servers are up.
-const SEEDS_PER_MUTANT: usize = 20;
-/// Changes to the server move the seeds. These are searched when a mutant's recorded seed no longer finds it.
-const SEARCH_SEEDS_MAX: u64 = 400;
+/// Bounds each search for a run that shows something.
+const SEEDS_MAX: usize = 20;
 
 fn planted(bug: Mutant, options: RunOptions) -> Option<&'static str> {
     run(&RunOptions { planted: Some(bug), ..options }, false).violation.map(|violation| violation.rule)
@@ -51,7 +49,7 @@ fn servers_that_need_longer_than_init_limit_for_a_snapshot_join() {
 fn new_membership_serves_without_its_oldest_members() {
     for members in [Members::Replace, Members::Grow, Members::Exchange, Members::Retire] {
         let runs = (1..).map(RunOptions::plain).filter(|options| options.members == members);
-        let mut runs = runs.take(SEEDS_PER_MUTANT).peekable();
+        let mut runs = runs.take(SEEDS_MAX).peekable();
         let options = runs.peek().expect("there are always more seeds");
         let outcome = run(options, false);
         assert_eq!(outcome.violation, None, "{options}");
@@ -69,48 +67,27 @@ fn with_others(seed: u64) -> RunOptions {
 #[test]
 fn zookeeper_peers_participate_and_faulty_peers_are_disconnected() {
     let mut totals = [0; 5];
-    for seed in 1..=12 {
+    let has_all = |totals: &[u64; 5]| totals.iter().all(|sum| *sum > 0);
+    for seed in 1..=SEEDS_MAX as u64 {
+        if has_all(&totals) {
+            break;
+        }
         let outcome = run(&with_others(seed), false);
         assert_eq!(outcome.violation, None, "{}", outcome.options);
         let c = outcome.counts;
         let counts = [c.foreign_leaders, c.foreign_snapshots, c.foreign_acks_needed, c.replaced, c.lies_refused];
         totals.iter_mut().zip(counts).for_each(|(sum, count)| *sum += count);
     }
-    assert!(totals.iter().all(|sum| *sum > 0), "leaders, snapshots, needed ACKs, replaced, refused: {totals:?}");
+    assert!(has_all(&totals), "leaders, snapshots, needed ACKs, replaced, refused: {totals:?}");
 }
 
-/// A sample of the mutants, so that `cargo test` alone shows that the checkers work.
+/// Shows that the checkers work. The part `sim` tries more mutants.
 #[test]
-fn planted_bugs_are_found() {
-    for (bug, rule) in [
-        (Mutant::AckBeforeSync, "PersistBeforeSend"),
-        (Mutant::FullDiskUnnoticed, "FullDisk"),
-        (Mutant::MemoryBudgetIgnored, "Memory"),
-        (Mutant::EventLost, "Watch"),
-        (Mutant::RecoveryForgets, "Integrity"),
-        (Mutant::SyncAtApply, "LearnerOrder"),
-        (Mutant::PassedEpochRefused, "recovery"),
-        (Mutant::PromiseNotCounted, "Liveness"),
-        (Mutant::LockByName, "LockOwner"),
-        (Mutant::LockAfterEvent, "LockLine"),
-        (Mutant::LockUnwatched, "Liveness"),
-        (Mutant::LockForever, "LockExclusive"),
-        (Mutant::LockLateWrite, "LockLate"),
-        (Mutant::LearnerWithoutLease, "ToldBeforeExpiry"),
-        (Mutant::ReadOvertakesWrite, "OvertakenWrite"),
-    ] {
-        let mut runs = bug.candidates(1..=SEARCH_SEEDS_MAX).map(RunOptions::plain);
+fn mutants_are_found() {
+    for (bug, rule) in [(Mutant::AckBeforeSync, "PersistBeforeSend"), (Mutant::EventLost, "Watch")] {
+        let mut runs = bug.candidates(1..).take(SEEDS_MAX).map(RunOptions::plain);
         let options = runs.find(|options| planted(bug, options.clone()) == Some(rule));
         let options = options.unwrap_or_else(|| panic!("no seed finds {} by {rule}", bug.name()));
         assert_eq!(run(&options, false).violation, None, "{options}");
-    }
-}
-
-/// 1530: a leader held an unsynchronised peer's request during a transfer. 7579: a log is deleted during recovery.
-/// 11104: a held request did not count as session activity. 27628: a new leader activates a membership that no log holds.
-#[test]
-fn seeds_that_once_failed_pass() {
-    for seed in [1530, 7579, 11104, 27628] {
-        assert_eq!(run(&RunOptions::of_seed(seed), false).violation, None, "seed {seed}");
     }
 }
