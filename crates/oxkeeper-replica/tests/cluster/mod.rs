@@ -12,7 +12,7 @@ use oxkeeper_replica::transfer::is_transfer_packet;
 use oxkeeper_replica::{
     Control, Effects, Input, Mode, Now, Options, PeerOutput, Replica, Setup, Signals, State, Submitted, WatchTable,
 };
-use oxkeeper_tree::{ImageLoader, ImageProgress, Tree, TreeOptions};
+use oxkeeper_tree::{ImageId, ImageLoader, ImageProgress, Tree, TreeOptions};
 use oxkeeper_types::ensemble::{Ensemble, Member, MemberRules};
 use oxkeeper_types::persist::{Persist, Persisted};
 use oxkeeper_types::{ConnId, Epoch, Id, Millis, ServerId, SessionId, Xid, Zxid};
@@ -44,7 +44,7 @@ pub struct Server {
     pub conns: BTreeMap<ConnId, Conn>,
     up: bool,
     pub mode: Mode,
-    /// A received snapshot.
+    /// A received snapshot, or a checkpoint.
     received: Option<Box<Tree>>,
     /// The zxid of a snapshot stream that was announced: its bytes follow.
     announced: Option<Zxid>,
@@ -223,6 +223,14 @@ impl Cluster {
         self.backlog.pop_front().map(|input| self.input(self.lagging.expect("a server lags"), input)).is_some()
     }
 
+    /// Saves the tree for a later truncation to its zxid, because there is no log to rebuild it from.
+    pub fn checkpoint(&mut self, id: i64) {
+        let Server { state: State { tree }, received, .. } = self.servers.get_mut(&id).expect("it runs");
+        let image = tree.freeze();
+        *received = Some(deserialize(tree.options(), &serialize(tree, image), tree.last_processed()));
+        tree.thaw(image);
+    }
+
     pub fn stall_disks(&mut self) {
         self.stalled = Some(Vec::new());
     }
@@ -295,11 +303,7 @@ impl Cluster {
             Event::Image(link, bytes) => {
                 let server = self.servers.get_mut(&id).expect("up");
                 let zxid = server.announced.take().expect("an image follows its packet");
-                let (loaded, used) = ImageLoader::load(server.state.tree.options(), &bytes).expect("a whole image");
-                assert_eq!(used, bytes.len());
-                let mut tree = loaded.tree;
-                tree.set_last_processed(zxid);
-                server.received = Some(Box::new(tree));
+                server.received = Some(deserialize(server.state.tree.options(), &bytes, zxid));
                 self.input(id, Input::Peer(ZabInput::SnapshotReceived { link }));
             }
         }
@@ -354,9 +358,9 @@ impl Cluster {
                     continue;
                 }
                 Persist::RollLog => continue,
-                Persist::TruncateLog { zxid } => panic!("nothing to cut at {zxid} without faults"),
-                Persist::InstallSnapshot { .. } => {
-                    let tree = server.received.take().expect("a snapshot was received");
+                Persist::TruncateLog { zxid } | Persist::InstallSnapshot { zxid } => {
+                    let tree = server.received.take().expect("a received snapshot, or a checkpoint");
+                    assert_eq!(tree.last_processed(), zxid);
                     self.events.push_back((id, Event::Input(Input::StateReplaced { tree })));
                     continue;
                 }
@@ -464,9 +468,7 @@ impl Cluster {
                 self.break_link(link);
             }
             PeerOutput::SendImage { link, image } => {
-                let tree = &self.servers[&id].state.tree;
-                let (mut cursor, mut bytes) = (tree.image_cursor(image), Vec::new());
-                while tree.image_next(&mut cursor, &mut bytes, 1 << 16) != ImageProgress::Done {}
+                let bytes = serialize(&self.servers[&id].state.tree, image);
                 if let Some((other, there)) = self.links.get(&link) {
                     self.events.push_back((*other, Event::Image(*there, bytes)));
                 }
@@ -562,6 +564,19 @@ impl Cluster {
     pub fn leader(&self) -> Option<i64> {
         self.up_servers().into_iter().find(|id| self.mode(*id) == Mode::Leader)
     }
+}
+
+fn serialize(tree: &Tree, image: ImageId) -> Vec<u8> {
+    let (mut cursor, mut bytes) = (tree.image_cursor(image), Vec::new());
+    while tree.image_next(&mut cursor, &mut bytes, 1 << 16) != ImageProgress::Done {}
+    bytes
+}
+
+fn deserialize(options: TreeOptions, bytes: &[u8], zxid: Zxid) -> Box<Tree> {
+    let (mut loaded, used) = ImageLoader::load(options, bytes).expect("a whole image");
+    assert_eq!(used, bytes.len());
+    loaded.tree.set_last_processed(zxid);
+    Box::new(loaded.tree)
 }
 
 fn auth() -> Arc<[Id]> {

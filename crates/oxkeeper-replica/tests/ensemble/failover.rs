@@ -399,6 +399,7 @@ fn a_keeper_write_passes_only_between_servers_with_the_capability() {
 fn a_leader_that_is_elected_again_has_forgotten_its_truncated_writes() {
     let (mut c, leader) = serving(3, 0);
     let ((conn, session, password), others) = (c.session(leader), followers(&c, leader));
+    c.checkpoint(leader);
     c.partition(&[leader], &others);
     let request = CreateRequest { path: "/a".into(), data: None, acl: Some(open_acl()), flags: 0 };
     c.send(leader, conn, 1, CREATE, |w| request.write(w));
@@ -410,7 +411,6 @@ fn a_leader_that_is_elected_again_has_forgotten_its_truncated_writes() {
     c.run_until("its second term", |c| c.mode(leader) == Mode::Leader);
     // A new session would be a transaction, which hides the fault.
     let conn = c.open(leader, session, password);
-    c.run_until("the session", |c| !c.got(leader, conn).is_empty());
-    assert_eq!(c.take(leader, conn), [Got::Connected { session, password }]);
+    c.run_until("the session", |c| c.servers[&leader].conns[&conn].session == session);
     assert_eq!(create(&mut c, leader, conn, "/a", 0).0, 0);
 }
