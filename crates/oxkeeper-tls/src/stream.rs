@@ -37,11 +37,15 @@ const SENT_BYTES_MAX: usize = 64 << 10;
 /// The polling interval while another thread may be completing the handshake.
 const HANDSHAKE_PAUSE: Duration = Duration::from_millis(20);
 
+/// Makes a send on a blocking socket return instead of waiting, without raising `SIGPIPE`.
+#[doc(hidden)]
 #[cfg(not(target_vendor = "apple"))]
-const SEND_FLAGS: SendFlags = SendFlags::DONTWAIT.union(SendFlags::NOSIGNAL);
-/// On macOS the standard library sets `SO_NOSIGPIPE` on the socket instead.
+pub const SEND_FLAGS: SendFlags = SendFlags::DONTWAIT.union(SendFlags::NOSIGNAL);
+/// XNU waits for buffer space despite `MSG_DONTWAIT`. Its `sosendcheck` tests `MSG_NBIO`, which the SDK's headers omit but `sendto`
+/// and `sendmsg` pass through. Rust programs ignore `SIGPIPE` by default.
+#[doc(hidden)]
 #[cfg(target_vendor = "apple")]
-const SEND_FLAGS: SendFlags = SendFlags::DONTWAIT;
+pub const SEND_FLAGS: SendFlags = SendFlags::DONTWAIT.union(SendFlags::from_bits_retain(0x2_0000));
 
 /// A connection's progress.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

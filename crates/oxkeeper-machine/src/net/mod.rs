@@ -11,21 +11,15 @@ pub use reserved::ReservedPort;
 
 use crate::simulation::{SocketId, simulation};
 use bytes::BytesMut;
-use oxkeeper_tls::stream::Stage;
+use oxkeeper_tls::stream::{SEND_FLAGS, Stage};
 use oxkeeper_tls::{Context, Stream as Secured};
-use rustix::net::{RecvFlags, SendAncillaryBuffer, SendFlags};
+use rustix::net::{RecvFlags, SendAncillaryBuffer};
 use simulated::Simulated;
 use socket2::{Domain, Protocol, SockRef, Socket, TcpKeepalive, Type};
 use std::io::{self, ErrorKind, IoSlice, Read, Write};
 use std::net::{IpAddr, Shutdown, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
-
-#[cfg(not(target_vendor = "apple"))]
-const NO_SIGPIPE: SendFlags = SendFlags::NOSIGNAL;
-/// Apple platforms use the socket option `SO_NOSIGPIPE` instead, and Rust programs ignore the signal by default.
-#[cfg(target_vendor = "apple")]
-const NO_SIGPIPE: SendFlags = SendFlags::empty();
 
 /// A connection, blocking by default.
 #[derive(Debug)]
@@ -204,7 +198,7 @@ impl TcpStream {
     /// Writes as much as possible without blocking.
     pub fn send_now(&self, bytes: &[u8]) -> io::Result<usize> {
         match &self.0 {
-            Stream::Real(socket) => Ok(rustix::net::send(socket, bytes, SendFlags::DONTWAIT | NO_SIGPIPE)?),
+            Stream::Real(socket) => Ok(rustix::net::send(socket, bytes, SEND_FLAGS)?),
             Stream::Simulated(socket) => socket.send(bytes, false),
             Stream::Secured(secured) => secured.send_now(bytes),
         }
@@ -235,8 +229,7 @@ impl TcpStream {
         match (&self.0, parts) {
             (_, [only]) => self.send_now(only),
             (Stream::Real(socket), _) => {
-                let flags = SendFlags::DONTWAIT | NO_SIGPIPE;
-                Ok(rustix::net::sendmsg(socket, parts, &mut SendAncillaryBuffer::default(), flags)?)
+                Ok(rustix::net::sendmsg(socket, parts, &mut SendAncillaryBuffer::default(), SEND_FLAGS)?)
             }
             _ => self.send_now(&Vec::from_iter(parts.iter().map(|part| &**part)).concat()),
         }
