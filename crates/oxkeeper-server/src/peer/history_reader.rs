@@ -4,7 +4,7 @@ use super::shared::PeerShared;
 use crate::shared::core_queue::to_core;
 use crate::util::lock::lock;
 use oxkeeper_machine::sync::Arc;
-use oxkeeper_machine::sync::atomic::Ordering::Relaxed;
+use oxkeeper_machine::sync::atomic::Ordering::Acquire;
 use oxkeeper_storage::StorageResult;
 use oxkeeper_storage::log::LogReader;
 use oxkeeper_storage::names::list_snapshots;
@@ -43,7 +43,7 @@ fn read(shared: &PeerShared, after: Zxid) -> StorageResult<Option<Vec<(Zxid, Txn
     let snapshots = list_snapshots(&*server.disk, &server.files.dirs.snapshots)?;
     let newest = snapshots.first().map_or(0, |snapshot| snapshot.length);
     let bytes_max = (newest as f64 * shared.options.history_factor) as u64;
-    let through = Zxid(server.history.synced.load(Relaxed));
+    let through = Zxid(server.history.synced.load(Acquire));
     let mut log = LogReader::open(server.disk.clone(), &server.files.dirs.logs, after)?.with_snapshots(&snapshots);
     let (mut txns, mut bytes, mut first) = (Vec::new(), 0, true);
     while let Some(record) = log.read_next()? {

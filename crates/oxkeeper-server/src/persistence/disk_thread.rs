@@ -19,7 +19,7 @@ use crate::shared::space::SpaceState;
 use crate::util::clock::millis_between;
 use crate::util::lock::lock;
 use crate::util::supervisor::FailureKind;
-use oxkeeper_machine::sync::atomic::Ordering::Relaxed;
+use oxkeeper_machine::sync::atomic::Ordering::Release;
 use oxkeeper_machine::sync::{Arc, Condvar, Mutex, PoisonError};
 use oxkeeper_machine::time::Instant;
 use oxkeeper_replica::Input;
@@ -321,7 +321,7 @@ impl DiskThread {
     }
 
     fn note_synced(&self) {
-        self.server.history.synced.store(self.persister.last().0, Relaxed);
+        self.server.history.synced.store(self.persister.last().0, Release);
     }
 
     /// Truncates the log to the leader's history, and rebuilds the tree from the rest (QP040, QP057).
@@ -480,7 +480,7 @@ mod tests {
             logged.contains("ms which will adversely effect operation latency.File size is 8208 bytes. "),
             "{logged}"
         );
-        assert_eq!(metrics.core.slow_syncs.load(Relaxed), 1);
+        assert_eq!(metrics.core.slow_syncs.load(std::sync::atomic::Ordering::Relaxed), 1);
     }
     use oxkeeper_machine::time::Duration;
 

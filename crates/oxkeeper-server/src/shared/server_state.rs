@@ -6,7 +6,7 @@ use crate::util::clock::Clock;
 use crate::util::lock::lock;
 use oxkeeper_machine::sync::atomic::{
     AtomicBool, AtomicI64, AtomicU8,
-    Ordering::{Relaxed, SeqCst},
+    Ordering::{Acquire, Relaxed, Release, SeqCst},
 };
 use oxkeeper_machine::sync::{Arc, Mutex};
 use oxkeeper_replica::output::Mode;
@@ -118,7 +118,8 @@ impl SharedMode {
         if !matches!(mode, Mode::Looking | Mode::ReadOnly) {
             self.has_synchronised.store(true, Relaxed);
         }
-        self.current.store(mode as u8, Relaxed);
+        // Publishes the flags that `admission` reads after the mode.
+        self.current.store(mode as u8, Release);
     }
     #[inline]
     pub(crate) fn has_lease(&self, now: Millis) -> bool {
@@ -137,7 +138,7 @@ impl SharedMode {
     #[inline]
     pub fn get(&self) -> Mode {
         let modes = [Mode::Standalone, Mode::Leader, Mode::Follower, Mode::Observer, Mode::ReadOnly, Mode::Looking];
-        let stored = self.current.load(Relaxed);
+        let stored = self.current.load(Acquire);
         modes.into_iter().find(|mode| *mode as u8 == stored).unwrap_or_else(|| panic!("mode {stored} was never set"))
     }
 }

@@ -1,7 +1,7 @@
 //! The shared view of free disk space. `persistence::space_thread` measures it.
 
 use crate::util::lock::lock;
-use oxkeeper_machine::sync::atomic::Ordering::Relaxed;
+use oxkeeper_machine::sync::atomic::Ordering::{Acquire, Relaxed, Release};
 use oxkeeper_machine::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};
 use oxkeeper_machine::sync::{Condvar, Mutex, PoisonError};
 use oxkeeper_machine::time::Duration;
@@ -47,8 +47,11 @@ impl Drop for Active<'_> {
 impl SpaceState {
     /// Bytes of transactions that the disk can still take; `None` if its size is unknown.
     pub fn room(&self) -> Option<u64> {
-        let room = self.limit.load(Relaxed).saturating_sub(self.queued.load(Relaxed));
-        self.is_measured.load(Relaxed).then_some(if self.stalled.load(Relaxed) > 0 { 0 } else { room })
+        // The flag comes first: before the first measurement the limit is 0, which would read as a full disk.
+        self.is_measured.load(Acquire).then(|| {
+            let room = self.limit.load(Relaxed).saturating_sub(self.queued.load(Relaxed));
+            if self.stalled.load(Relaxed) > 0 { 0 } else { room }
+        })
     }
 
     pub fn is_full(&self) -> bool {
@@ -61,7 +64,7 @@ impl SpaceState {
 
     pub fn on_written(&self, bytes: usize) {
         let written = self.written.fetch_add(bytes as u64, Relaxed) + bytes as u64;
-        if self.is_measured.load(Relaxed) && written >= self.measure_at.load(Relaxed) {
+        if self.is_measured.load(Acquire) && written >= self.measure_at.load(Relaxed) {
             self.measure_now();
         }
     }
@@ -75,11 +78,11 @@ impl SpaceState {
         self.roll_bytes.store(roll_bytes, Relaxed);
         self.limit.store(if room == 0 { 0 } else { written.saturating_add(room) }, Relaxed);
         self.measure_at.store(written + step, Relaxed);
-        self.is_measured.store(true, Relaxed);
+        self.is_measured.store(true, Release);
     }
 
     pub fn roll_bytes(&self) -> u64 {
-        if self.is_measured.load(Relaxed) { self.roll_bytes.load(Relaxed) } else { u64::MAX }
+        if self.is_measured.load(Acquire) { self.roll_bytes.load(Relaxed) } else { u64::MAX }
     }
 
     /// The disk counts as full while a write waits for space.
@@ -99,7 +102,7 @@ impl SpaceState {
     /// Ends the measurements, and the wait of stalled writes.
     pub fn stop(&self) {
         self.is_stopped.store(true, Relaxed);
-        if self.is_measured.load(Relaxed) {
+        if self.is_measured.load(Acquire) {
             self.measure_now();
         }
     }

@@ -12,7 +12,8 @@ use crate::util::random;
 use oxkeeper_incident::changes::{self, Access, Files, LIMIT_DEFAULT, LIMIT_MAX, Progress, Request};
 use oxkeeper_incident::records::{ClientRecord, Clients};
 use oxkeeper_incident::time::{Since, time_text};
-use oxkeeper_machine::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use oxkeeper_machine::sync::atomic::AtomicU64;
+use oxkeeper_machine::sync::atomic::Ordering::{Acquire, Relaxed};
 use oxkeeper_machine::sync::{Arc, Condvar, Mutex, PoisonError};
 use oxkeeper_machine::time::{Duration, Instant};
 use oxkeeper_replica::{Options, auth};
@@ -178,7 +179,7 @@ impl Service {
 
     fn open_files(&self, scan: &Arc<Scan>, committed: Zxid) -> Result<Files> {
         let (supervisor, start) = (self.reporter.core.supervisor.clone(), Instant::now());
-        while self.storage.history.synced.load(Relaxed) < committed.0
+        while self.storage.history.synced.load(Acquire) < committed.0
             && start.elapsed() < LOG_WAIT
             && supervisor.sleep(Duration::from_millis(2))
         {}
