@@ -127,11 +127,16 @@ metadata:
     app.kubernetes.io/version: "0.1.2"
     app.kubernetes.io/managed-by: Helm
     helm.sh/chart: oxkeeper-0.1.2
+  annotations:
+    # Tells the next upgrade whether it restarts pods.
+    checksum/pod: c88a512b67fc1e4927cd8598ec516956807ab71e5bd713ea09b5efd79b2b5910
 spec:
   replicas: 3
   serviceName: one-oxkeeper-servers
   # All at once: the first is ready only with a second one.
   podManagementPolicy: Parallel
+  updateStrategy:
+    type: RollingUpdate
   selector:
     matchLabels:
       app.kubernetes.io/name: oxkeeper
@@ -142,19 +147,22 @@ spec:
         app.kubernetes.io/name: oxkeeper
         app.kubernetes.io/instance: one
       annotations:
-        # Another configuration starts the servers again, one after the other.
+        # A changed configuration restarts the servers, one at a time.
         checksum/config: 45af61e7b85d1256913c6cc40bdc112ab8a9d38f2bec12f503080c1789b93192
+        oxkeeper/tls-step: "0"
+        oxkeeper/auth-step: "0"
     spec:
       automountServiceAccountToken: false
       enableServiceLinks: false
       terminationGracePeriodSeconds: 60
       securityContext:
-        runAsNonRoot: true
-        runAsUser: 1000
-        runAsGroup: 1000
         fsGroup: 1000
         fsGroupChangePolicy: OnRootMismatch
-        seccompProfile: {type: RuntimeDefault}
+        runAsGroup: 1000
+        runAsNonRoot: true
+        runAsUser: 1000
+        seccompProfile:
+          type: RuntimeDefault
       affinity:
         podAntiAffinity:
           preferredDuringSchedulingIgnoredDuringExecution:
@@ -169,24 +177,28 @@ spec:
         - name: oxkeeper
           image: "oxkeeper:0.1.2"
           imagePullPolicy: IfNotPresent
+          securityContext:
+            allowPrivilegeEscalation: false
+            capabilities:
+              drop:
+              - ALL
+            readOnlyRootFilesystem: true
           env:
             # The pod with the number 0 is server 1.
             - {name: OXKEEPER_MY_ID_OFFSET, value: "1"}
             # The ConfigMap is read-only, so the membership that reconfig commits is stored with the data.
             - {name: OXKEEPER_PERSISTENT_CONF_DIR, value: /data/conf}
+            - {name: POD_NAME, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
+            
           ports:
             - {name: client, containerPort: 2181}
             - {name: quorum, containerPort: 2888}
             - {name: election, containerPort: 3888}
             - {name: prometheus, containerPort: 7000}
-          securityContext:
-            allowPrivilegeEscalation: false
-            readOnlyRootFilesystem: true
-            capabilities: {drop: [ALL]}
           startupProbe:
             exec: {command: [oxkeeper, healthcheck, --live]}
             timeoutSeconds: 5
-            failureThreshold: 60
+            failureThreshold: 720
             periodSeconds: 5
           livenessProbe:
             exec: {command: [oxkeeper, healthcheck, --live]}
@@ -205,33 +217,33 @@ spec:
               cpu: 250m
               memory: 256Mi
           volumeMounts:
-            - {name: config, mountPath: /conf}
             - {name: data, mountPath: /data, subPath: data}
             - {name: data, mountPath: /datalog, subPath: datalog}
             - {name: logs, mountPath: /logs}
+            - {name: config, mountPath: /conf}
         - name: metrics
-          image: dabealu/zookeeper-exporter:latest
+          image: "dabealu/zookeeper-exporter:latest"
           args: ["-zk-hosts=127.0.0.1:2181", "-listen=0.0.0.0:9141"]
           ports:
             - {name: metrics, containerPort: 9141}
           securityContext:
             allowPrivilegeEscalation: false
+            capabilities:
+              drop:
+              - ALL
             readOnlyRootFilesystem: true
-            capabilities: {drop: [ALL]}
       volumes:
         - name: config
           configMap: {name: one-oxkeeper}
         - name: logs
           emptyDir: {}
   volumeClaimTemplates:
-    - metadata:
-        name: data
+    - metadata: {name: data}
       spec:
-        accessModes:
-          - ReadWriteOnce
+        accessModes: ["ReadWriteOnce"]
         resources:
           requests:
-            storage: 8Gi
+            storage: "8Gi"
 
 ---
 # Source: oxkeeper/templates/pod-monitor.yaml

@@ -4,6 +4,10 @@ replicaCount: 3
 # Additional pods start without a vote; `reconfig` gives them one (needs config.reconfigEnabled).
 initialVoters: null
 
+# Replaces RELEASE-oxkeeper in all names. It cannot change later.
+fullnameOverride: ""
+
+# global.imageRegistry replaces the registry of the chart's images.
 image:
   repository: oxkeeper
   tag: ""                 # default: the chart's appVersion
@@ -21,6 +25,7 @@ ports:
 
 # Any zoo.cfg keys, except directories, ports and servers. Quote "yes" and "no", which YAML would turn into true and false.
 # Nested maps stand for dotted keys, as in --set config.enforce.auth.enabled=true, and override them.
+# Passwords and the super user's digest go into a Secret, not the ConfigMap.
 # The AdminServer listens on loopback unless you set admin.serverAddress.
 config:
   tickTime: 2000
@@ -34,8 +39,35 @@ config:
 persistence:
   enabled: true           # without it a pod that moves begins empty
   size: 8Gi
-  storageClass: ""        # default: the cluster's
+  storageClass: ""        # default: the cluster's; "-" turns dynamic provisioning off
   accessModes: [ReadWriteOnce]
+  dataLogDir: {}          # size and storageClass of the log volume; default: as above
+# A path such as /datalog puts the transaction log on a volume of its own. It cannot change later.
+dataLogDir: ""
+
+# Runs `oxkeeper backup --follow` in a pod of its own. Its claim outlives the release.
+backup:
+  enabled: false
+  keep: 7d
+  extraArgs: []           # for example [--login, /auth/jaas.conf]
+  persistence: {size: 8Gi, storageClass: "", existingClaim: ""}
+  resources: {}           # default: the servers'
+
+# With OnDelete, you restart the pods yourself.
+updateStrategy:
+  type: RollingUpdate
+
+# Closes the quorum and election ports to other pods.
+networkPolicy:
+  enabled: false
+  allowExternal: true     # false admits only clients with the label RELEASE-oxkeeper-client=true
+  extraIngress: []
+
+serviceAccount:
+  create: false
+  name: ""
+  annotations: {}
+  automountServiceAccountToken: false
 
 resources:
   requests: {cpu: 250m, memory: 256Mi}
@@ -99,6 +131,21 @@ auth:
   # The secret also holds krb5.conf and the keytabs. Needs the `compat` image.
   kerberos: false
 
+# Fields that override the defaults: user and group 1000, a read-only root and no capabilities. `enabled: false` drops the whole context.
+# On OpenShift the fixed IDs are left out; global.compatibility.openshift.adaptSecurityContext can be auto, force or disabled.
+podSecurityContext: {}
+containerSecurityContext: {}
+
+# These are rendered as templates. Variables and volumes apply to the backup too.
+extraEnvVars: []
+extraEnvVarsCM: ""
+extraEnvVarsSecret: ""
+extraVolumes: []
+extraVolumeMounts: []
+initContainers: []
+sidecars: []
+
+priorityClassName: ""
 podAnnotations: {}
 podLabels: {}
 nodeSelector: {}

@@ -1,5 +1,6 @@
 {{- define "oxkeeper.name" -}}
-{{- if contains .Chart.Name .Release.Name }}{{ .Release.Name | trunc 50 | trimSuffix "-" }}{{ else }}{{ printf "%s-%s" .Release.Name .Chart.Name | trunc 50 | trimSuffix "-" }}{{ end }}
+{{- if .Values.fullnameOverride }}{{ .Values.fullnameOverride | trunc 50 | trimSuffix "-" }}
+{{- else if contains .Chart.Name .Release.Name }}{{ .Release.Name | trunc 50 | trimSuffix "-" }}{{ else }}{{ printf "%s-%s" .Release.Name .Chart.Name | trunc 50 | trimSuffix "-" }}{{ end }}
 {{- end }}
 
 {{- define "oxkeeper.selector" -}}
@@ -12,6 +13,15 @@ app.kubernetes.io/instance: {{ .Release.Name }}
 app.kubernetes.io/version: {{ .Chart.AppVersion | quote }}
 app.kubernetes.io/managed-by: {{ .Release.Service }}
 helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version }}
+{{- end }}
+
+{{- /* Labels or annotations. Kubernetes refuses values that YAML reads as numbers or booleans. */}}
+{{- define "oxkeeper.strings" -}}
+{{- $strings := dict }}
+{{- range $key, $value := . }}
+{{- if not (kindIs "invalid" $value) }}{{ $_ := set $strings $key (include "oxkeeper.text" $value) }}{{ end }}
+{{- end }}
+{{- if $strings }}{{ toYaml $strings }}{{ end }}
 {{- end }}
 
 {{- /* The `config` values as one JSON object of texts. `--set config.a.b=1` nests maps, which stands for the key a.b. */}}
@@ -30,6 +40,17 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version }}
 {{- /* Nested keys come last, to override the defaults in values.yaml. */}}
 {{- range $key, $value := $values }}
 {{- if kindIs "map" $value }}{{ include "oxkeeper.flatten" (list $flat (print $prefix $key ".") $value) }}{{ end }}
+{{- end }}
+{{- end }}
+
+{{- /* Matches the `config` keys that go into a Secret instead of the ConfigMap. */}}
+{{- define "oxkeeper.secretKey" -}}
+[.](password|superPassword|superDigest)$
+{{- end }}
+{{- /* Those keys as quoted Java options. */}}
+{{- define "oxkeeper.secretOptions" -}}
+{{- range $key, $value := include "oxkeeper.config" . | fromJson }}
+{{- if regexMatch (include "oxkeeper.secretKey" .) $key }} -Dzookeeper.{{ $key }}="{{ trim $value | replace `"` `"'"'"` }}"{{ end }}
 {{- end }}
 {{- end }}
 
@@ -104,6 +125,9 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version }}
 {{- fail (printf "prometheus.port: expected a port that nothing else in the pod uses, got %v" .Values.prometheus.port) }}
 {{- end }}
 {{- end }}
+{{- if and (.Values.backup).enabled (eq (int .Values.replicaCount) 1) }}
+{{- fail "backup.enabled: needs an ensemble; back up a standalone server from a sidecar that mounts its volume" }}
+{{- end }}
 {{- if and .Values.metrics.podMonitor.enabled (not .Values.metrics.enabled) }}
 {{- fail "metrics.podMonitor.enabled: requires metrics.enabled" }}
 {{- end }}
@@ -141,7 +165,7 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version }}
 {{- define "oxkeeper.checksum" -}}
 {{- $config := include "oxkeeper.zoo.cfg" . }}
 {{- if include "oxkeeper.reconfig" . }}{{ $config = regexReplaceAll "\nserver[.].*:observer" $config "" }}{{ end }}
-{{- sha256sum $config }}
+{{- print $config (include "oxkeeper.secretOptions" .) | sha256sum }}
 {{- end }}
 
 {{- /* A value as text. Helm reads every YAML number as a float, and would print large ones with an exponent. */}}
@@ -173,7 +197,7 @@ none accept prefer only
 {{- define "oxkeeper.zoo.cfg" -}}
 {{- $config := include "oxkeeper.config" . | fromJson -}}
 dataDir=/data
-dataLogDir=/datalog
+dataLogDir={{ .Values.dataLogDir | default "/datalog" }}
 clientPort={{ .Values.ports.client }}
 {{- if not (include "oxkeeper.plain" .) }}
 clientPortAddress=127.0.0.1
@@ -219,7 +243,9 @@ metricsProvider.className=org.apache.zookeeper.metrics.prometheus.PrometheusMetr
 metricsProvider.httpPort={{ .Values.prometheus.port }}
 {{- end }}
 {{- range $key, $value := $config }}
+{{- if not (regexMatch (include "oxkeeper.secretKey" .) $key) }}
 {{ $key }}={{ $value }}
+{{- end }}
 {{- end }}
 {{- if gt (int .Values.replicaCount) 1 }}
 quorumListenOnAllIPs=true

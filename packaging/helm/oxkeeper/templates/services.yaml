@@ -5,7 +5,7 @@ metadata:
   name: {{ include "oxkeeper.name" . }}
   labels: {{- include "oxkeeper.labels" . | nindent 4 }}
   {{- with .Values.service.annotations }}
-  annotations: {{- toYaml . | nindent 4 }}
+  annotations: {{- include "oxkeeper.strings" . | nindent 4 }}
   {{- end }}
 spec:
   type: {{ .Values.service.type }}
