@@ -26,7 +26,7 @@ RUN binary=$(packaging/build-pgo --kerberos) && packaging/image-tree "$binary" /
 FROM ${DEBIAN_IMAGE} AS compat
 RUN apt-get update && \
     DEBIAN_FRONTEND=noninteractive apt-get install -y --no-install-recommends \
-        bash ca-certificates coreutils hostname libgssapi-krb5-2 netcat-openbsd openssl procps socat && \
+        bash ca-certificates coreutils curl gosu hostname libgssapi-krb5-2 netcat-openbsd openssl procps socat wget && \
     rm -rf /var/lib/apt/lists/* && \
     groupadd --gid 1000 zookeeper && useradd --uid 1000 --gid zookeeper --home-dir /data --no-create-home zookeeper
 COPY --from=build-dynamic /image/ /

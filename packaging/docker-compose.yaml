@@ -1,4 +1,4 @@
-# Three servers, as a compose file for ZooKeeper's image has them; only the name of the image is another.
+# Three servers. A compose file for ZooKeeper's image needs only the image's name changed.
 #
 #   docker build -f packaging/Dockerfile -t oxkeeper:compat --target compat .
 #   docker compose -f packaging/docker-compose.yaml up
@@ -13,6 +13,9 @@ services:
     environment:
       ZOO_MY_ID: 1
       ZOO_SERVERS: server.1=0.0.0.0:2888:3888;2181 server.2=zoo2:2888:3888;2181 server.3=zoo3:2888:3888;2181
+    healthcheck:
+      test: [CMD, oxkeeper, healthcheck, --ready]
+      interval: 10s
     volumes:
       - ./zoo1/data:/data
       - ./zoo1/datalog:/datalog
@@ -27,6 +30,9 @@ services:
     environment:
       ZOO_MY_ID: 2
       ZOO_SERVERS: server.1=zoo1:2888:3888;2181 server.2=0.0.0.0:2888:3888;2181 server.3=zoo3:2888:3888;2181
+    healthcheck:
+      test: [CMD, oxkeeper, healthcheck, --ready]
+      interval: 10s
     volumes:
       - ./zoo2/data:/data
       - ./zoo2/datalog:/datalog
@@ -41,6 +47,9 @@ services:
     environment:
       ZOO_MY_ID: 3
       ZOO_SERVERS: server.1=zoo1:2888:3888;2181 server.2=zoo2:2888:3888;2181 server.3=0.0.0.0:2888:3888;2181
+    healthcheck:
+      test: [CMD, oxkeeper, healthcheck, --ready]
+      interval: 10s
     volumes:
       - ./zoo3/data:/data
       - ./zoo3/datalog:/datalog

@@ -48,10 +48,11 @@ impl Environment {
         if environment.value("ZOOCFGDIR").is_none() {
             let dirs = [format!("{bin}/../conf"), format!("{bin}/../etc/zookeeper"), PACKAGE_CONF_DIR.to_owned()];
             let found = dirs.iter().find(|dir| Path::new(dir).exists()).unwrap_or(&dirs[1]);
-            if found == PACKAGE_CONF_DIR && environment.value("ZOO_LOG_DIR").is_none() {
-                environment.set("ZOO_LOG_DIR", PACKAGE_LOG_DIR.to_owned());
-            }
             environment.set("ZOOCFGDIR", found.clone());
+        }
+        let is_packaged = Path::new(&environment.text("ZOOCFGDIR")) == Path::new(PACKAGE_CONF_DIR);
+        if is_packaged && environment.value("ZOO_LOG_DIR").is_none() && Path::new(PACKAGE_LOG_DIR).is_dir() {
+            environment.set("ZOO_LOG_DIR", PACKAGE_LOG_DIR.to_owned());
         }
         environment.set("ZOOBINDIR", bin);
         environment.source("zookeeper-env.sh")?;

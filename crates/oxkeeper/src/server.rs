@@ -7,6 +7,7 @@ use oxkeeper_config::{Config, Inputs, MainSource, ServerConfig, ServerLog, read_
 use oxkeeper_machine::{descriptors, process};
 use oxkeeper_server::http::HttpOptions;
 use oxkeeper_server::observability::audit_log::AuditLog;
+use oxkeeper_server::peer::address::resolve;
 use oxkeeper_server::settings::{self, MemoryLimit, ServerSettings};
 use oxkeeper_server::shared::options::FileOptions;
 use oxkeeper_server::startup::{StartError, lock_resources};
@@ -116,7 +117,7 @@ fn serve(config: &ServerConfig, http: HttpOptions, accepted: Option<Zxid>) -> Ex
     };
     let settings = match ServerSettings::new(config, random::from_system()) {
         Ok(settings) => settings,
-        Err(error) => return failed(&error.to_string(), EXIT_CONFIG),
+        Err(error) => return failed(&error.to_string(), if awaits_dns(config) { 1 } else { EXIT_CONFIG }),
     };
     let members_file = settings.ensemble.as_ref().and_then(|ensemble| ensemble.peers.members_file.as_ref());
     if let Some(Err(error)) = members_file.map(|file| file.check_writable()) {
@@ -165,6 +166,12 @@ fn serve(config: &ServerConfig, http: HttpOptions, accepted: Option<Zxid>) -> Ex
     server.stop_before_exit();
     tracing::info!("stopped");
     ExitCode::SUCCESS
+}
+
+/// The systemd unit gives up after [`EXIT_CONFIG`], but a name that does not resolve during boot may do so later.
+fn awaits_dns(config: &Config) -> bool {
+    let addresses = [&config.client.client_address, &config.client.secure_client_address];
+    std::env::var_os("NOTIFY_SOCKET").is_some() && addresses.into_iter().flatten().any(|at| resolve("", at).is_err())
 }
 
 /// Runs on the failing thread, so no other thread is waited for.

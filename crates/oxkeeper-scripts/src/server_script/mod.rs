@@ -8,6 +8,7 @@ mod pid_file;
 mod start;
 mod status;
 mod stop;
+mod unit;
 
 use crate::environment::Environment;
 use crate::zoo_cfg::ZooCfg;
@@ -42,7 +43,7 @@ fn command(environment: Environment) -> ExitCode {
         "start-foreground" => with_config(environment, config, start::start_foreground),
         "stop" => with_config(environment, config, stop::stop),
         "status" => with_config(environment, config, |script| status::status(&script)),
-        "restart" => restart(&environment),
+        "restart" => restart(&environment, config),
         "print-cmd" => launch::print_command(&environment, &config),
         "print-classpath" => {
             // ZooKeeper's output without the jars.
@@ -97,7 +98,13 @@ fn with_config(environment: Environment, config: String, command: impl FnOnce(Sc
 }
 
 /// Prints the output of `stop` and then of `start`, as ZooKeeper's script does. That one loses `--config` on the way.
-fn restart(environment: &Environment) -> ExitCode {
+fn restart(environment: &Environment, config: String) -> ExitCode {
+    // A unit that runs but is not enabled would no longer be in charge after `stop`.
+    let script =
+        ZooCfg::read(Path::new(&config)).map(|zoo_cfg| Script { environment: environment.clone(), config, zoo_cfg });
+    if script.is_ok_and(|script| unit::manages(&script)) {
+        return unit::run("restart", "Stopping zookeeper ... ", "STOPPED\nStarting zookeeper ... STARTED\n");
+    }
     let again = |action: &str| {
         let words = environment.words.iter().skip(1).cloned();
         let words = ["--config".to_owned(), environment.text("ZOOCFGDIR"), action.to_owned()].into_iter().chain(words);

@@ -1,6 +1,6 @@
 //! `zkServer.sh start` and `start-foreground`.
 
-use super::{Script, launch, pid_file::PidFile};
+use super::{Script, launch, pid_file::PidFile, unit};
 use crate::{FAILED, fail, note, say};
 use std::fs::{File, OpenOptions};
 use std::io;
@@ -17,6 +17,9 @@ const STARTUP_WAIT: Duration = Duration::from_secs(1);
 type Failure = (&'static str, String);
 
 pub fn start(script: Script) -> ExitCode {
+    if unit::manages(&script) {
+        return unit::run("start", "Starting zookeeper ... ", "STARTED\n");
+    }
     let pid_file = match script.pid_file() {
         Ok(pid_file) => pid_file,
         Err(error) => return fail(&error),

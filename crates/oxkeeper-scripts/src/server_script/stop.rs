@@ -1,6 +1,6 @@
 //! `zkServer.sh stop`.
 
-use super::Script;
+use super::{Script, unit};
 use crate::{fail, note, say};
 use std::io::ErrorKind;
 use std::process::ExitCode;
@@ -11,6 +11,9 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Waits until the server has exited, so that another can start. ZooKeeper's script only sleeps for a second.
 pub fn stop(script: Script) -> ExitCode {
+    if unit::manages(&script) {
+        return unit::run("stop", "Stopping zookeeper ... ", "STOPPED\n");
+    }
     let pid_file = match script.pid_file() {
         Ok(pid_file) => pid_file,
         Err(error) => return fail(&error),

@@ -3,7 +3,7 @@
 //! The queue is bounded; further lines are dropped and counted. Logging an error blocks until it is written, for at most
 //! [`FLUSH_TIMEOUT`], because the process may exit next.
 
-use super::filter_of;
+use super::{filter_of, journal};
 use oxkeeper_config::ServerLog;
 use oxkeeper_server::util::rotating_file::RotatingFile;
 use std::io::{self, Write};
@@ -11,8 +11,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::time::Duration;
-use tracing::Metadata;
 use tracing::level_filters::LevelFilter;
+use tracing::{Level, Metadata};
 use tracing_subscriber::fmt::MakeWriter;
 
 /// The capacity of the queue.
@@ -22,6 +22,7 @@ const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
 enum Message {
     Line {
         bytes: Vec<u8>,
+        level: Level,
         to_console: bool,
         to_file: bool,
     },
@@ -43,7 +44,7 @@ impl Sink {
         let (messages, receiver) = sync_channel(LINES_MAX);
         let dropped = Arc::new(AtomicU64::new(0));
         let file = log.file.as_ref().map(|file| RotatingFile::new(file.path.clone(), file.bytes_max, file.files_kept));
-        let writer = Writer { file, dropped: dropped.clone(), failing: false };
+        let writer = Writer { file, dropped: dropped.clone(), failing: false, to_journal: journal::is_stderr() };
         let spawned = std::thread::Builder::new().name("log".into()).spawn(move || writer.run(&receiver));
         if let Err(error) = spawned {
             let _ = writeln!(io::stderr(), "logging is disabled: cannot start the log thread: {error}");
@@ -65,14 +66,14 @@ impl Sink {
 /// The writer for one line.
 pub struct Line<'a> {
     sink: &'a Sink,
-    level: tracing::Level,
+    level: Level,
 }
 
 impl<'a> MakeWriter<'a> for Sink {
     type Writer = Line<'a>;
 
     fn make_writer(&'a self) -> Line<'a> {
-        Line { sink: self, level: tracing::Level::INFO }
+        Line { sink: self, level: Level::INFO }
     }
     fn make_writer_for(&'a self, metadata: &Metadata<'_>) -> Line<'a> {
         Line { sink: self, level: *metadata.level() }
@@ -86,11 +87,11 @@ impl Write for Line<'_> {
         if !to_console && !to_file {
             return Ok(bytes.len());
         }
-        let line = Message::Line { bytes: bytes.to_vec(), to_console, to_file };
+        let line = Message::Line { bytes: bytes.to_vec(), level: self.level, to_console, to_file };
         if self.sink.messages.try_send(line).is_err() {
             self.sink.dropped.fetch_add(1, Relaxed);
         }
-        if self.level == tracing::Level::ERROR {
+        if self.level == Level::ERROR {
             self.sink.flush();
         }
         Ok(bytes.len())
@@ -106,6 +107,7 @@ struct Writer {
     dropped: Arc<AtomicU64>,
     /// The last write to the file failed.
     failing: bool,
+    to_journal: bool,
 }
 
 impl Writer {
@@ -113,34 +115,39 @@ impl Writer {
     fn run(mut self, messages: &Receiver<Message>) {
         for message in messages {
             match message {
-                Message::Line { bytes, to_console, to_file } => self.write(&bytes, to_console, to_file),
+                Message::Line { bytes, level, to_console, to_file } => self.write(&bytes, level, to_console, to_file),
                 // The caller may have timed out.
                 Message::Flush(done) => drop(done.try_send(())),
             }
             let dropped = self.dropped.swap(0, Relaxed);
             if dropped > 0 {
                 let text = format!("{dropped} log lines were dropped because the output could not keep up\n");
-                self.write(text.as_bytes(), true, true);
+                self.write(text.as_bytes(), Level::WARN, true, true);
             }
         }
     }
 
-    fn write(&mut self, bytes: &[u8], to_console: bool, to_file: bool) {
+    fn write(&mut self, bytes: &[u8], level: Level, to_console: bool, to_file: bool) {
         if to_console {
-            // stderr may be closed.
-            let _ = io::stderr().write_all(bytes);
+            self.print(bytes, level);
         }
         let Some(file) = self.file.as_mut().filter(|_| to_file) else { return };
-        let failed = file.append(bytes);
+        let (failed, path) = (file.append(bytes), file.path().to_owned());
         if let (Err(error), false) = (&failed, self.failing) {
-            let text = "logging to the console only; make room on the disk, or set zookeeper.log.dir to a directory \
-                        that this user may write to";
-            let _ =
-                writeln!(io::stderr(), "the log file {} cannot be written ({error}): {text}", file.path().display());
+            let advice = "logging to the console only; make room on the disk, or set zookeeper.log.dir to a directory \
+                          that this user may write to";
+            let text = format!("the log file {} cannot be written ({error}): {advice}\n", path.display());
+            self.print(text.as_bytes(), Level::ERROR);
         }
         self.failing = failed.is_err();
         if self.failing && !to_console {
-            let _ = io::stderr().write_all(bytes);
+            self.print(bytes, level);
         }
+    }
+
+    fn print(&self, line: &[u8], level: Level) {
+        let prefix = if self.to_journal { journal::priority(level) } else { "" };
+        // stderr may be closed.
+        let _ = io::stderr().write_all(&[prefix.as_bytes(), line].concat());
     }
 }
