@@ -400,12 +400,17 @@ fn a_leader_that_is_elected_again_has_forgotten_its_truncated_writes() {
     let (mut c, leader) = serving(3, 0);
     let ((conn, session, password), others) = (c.session(leader), followers(&c, leader));
     c.checkpoint(leader);
+    // Applying the write would also retire its prepared change.
+    c.behind = Some(leader);
     c.partition(&[leader], &others);
     let request = CreateRequest { path: "/a".into(), data: None, acl: Some(open_acl()), flags: 0 };
     c.send(leader, conn, 1, CREATE, |w| request.write(w));
     others.iter().for_each(|id| c.cut(*id, leader));
     c.run_until("a successor", |c| others.iter().any(|id| c.mode(*id) == Mode::Leader));
     c.partitioned.clear();
+    c.run_until("the truncation", |c| c.is_idle() && c.sent.iter().any(|sent| matches!(sent.2, Packet::Trunc { .. })));
+    c.behind = None;
+    c.apply(leader);
     c.run_until("the old leader to follow", |c| c.mode(leader) == Mode::Follower);
     c.kill(c.leader().unwrap());
     c.run_until("its second term", |c| c.mode(leader) == Mode::Leader);
