@@ -129,7 +129,7 @@ metadata:
     helm.sh/chart: oxkeeper-0.1.2
   annotations:
     # Tells the next upgrade whether it restarts pods.
-    checksum/pod: c88a512b67fc1e4927cd8598ec516956807ab71e5bd713ea09b5efd79b2b5910
+    checksum/pod: 0e9877221e0592df55bbce9ead7fd8645e8b5ebbb33841caeb50a832fb5311b4
 spec:
   replicas: 3
   serviceName: one-oxkeeper-servers
@@ -189,7 +189,6 @@ spec:
             # The ConfigMap is read-only, so the membership that reconfig commits is stored with the data.
             - {name: OXKEEPER_PERSISTENT_CONF_DIR, value: /data/conf}
             - {name: POD_NAME, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
-            
           ports:
             - {name: client, containerPort: 2181}
             - {name: quorum, containerPort: 2888}

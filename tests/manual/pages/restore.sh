@@ -3,11 +3,7 @@ cli() { oxkeeper cli -server "127.0.0.1:$(port 2181)" --quiet "$@"; }
 is_good() { [ "$(cli get /app/config)" = good ]; }
 all_are_good() { for id in 1 2 3; do on $id; eventually is_good; done; on 1; }
 # The AdminServers use the free ports that stand for 2281.
-curl() {
-  local words=("$@") n
-  for n in 1 2 3; do words=("${words[@]/zk$n:8080/127.0.0.1:$(port 2281 $n)}"); done
-  command curl --noproxy '*' "${words[@]}"
-}
+curl() { command curl --noproxy '*' "${@/localhost:8080/127.0.0.1:$(port 2281)}"; }
 
 for id in 1 2 3; do
   on $id
@@ -42,7 +38,7 @@ for id in 1 2 3; do on $id; section "Restore copied files" 2; done
 all_are_good
 
 cli set /app/config bad
-section "Upload a snapshot" 2
+for id in 1 2 3; do on $id; section "Upload a snapshot" 2; done
 all_are_good
 
 back_up() { oxkeeper backup --json "$root/etc/oxkeeper/zoo.cfg" "$work/backup/zk"; }

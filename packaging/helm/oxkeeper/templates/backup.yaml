@@ -33,7 +33,7 @@ spec:
           args: {{ toStrings . | toJson }}
           {{- end }}
           {{- with include "oxkeeper.env" (list . (printf "%s-0" (include "oxkeeper.name" .))) }}
-          env: {{- . | nindent 12 }}
+          env: {{- trim . | nindent 12 }}
           {{- end }}
           resources: {{- .Values.backup.resources | default .Values.resources | toYaml | nindent 12 }}
           volumeMounts:

@@ -69,7 +69,7 @@ spec:
         # The ConfigMap is read-only, so the membership that reconfig commits is stored with the data.
         - {name: OXKEEPER_PERSISTENT_CONF_DIR, value: /data/conf}
         - {name: POD_NAME, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
-        {{- include "oxkeeper.env" (list . "$(POD_NAME)") | nindent 8 }}
+        {{- with include "oxkeeper.env" (list . "$(POD_NAME)") }}{{ trim . | nindent 8 }}{{ end }}
       ports:
         {{- if include "oxkeeper.plain" . }}
         - {name: client, containerPort: {{ .Values.ports.client }}}
