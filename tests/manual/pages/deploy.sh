@@ -10,12 +10,12 @@ section Verify
 printed '^Mode: leader'
 printed '^Created /hello'
 section Secure
-printed leader
 anonymous() { oxkeeper cli -server "localhost:$(port 2181 1)" "$@"; }
 anonymous create /application
-for refused in status 'setAcl / world:anyone:cdrwa' 'setquota -n 1 /application'; do
-  if anonymous <<<"$refused"; then fail "an anonymous client may run: $refused"; fi
-done
+is_refused() { if anonymous "$@"; then fail "an anonymous client may run: $*"; fi; }
+is_refused events
+is_refused setAcl / world:anyone:cdrwa
+is_refused setquota -n 1 /application
 section Monitor
 printed '^zk_server_state'
 for n in 1 2 3; do oxkeeper 4lw localhost "$(port 2181 $n)" mntr; done >metrics

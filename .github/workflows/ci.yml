@@ -1,0 +1,14 @@
+# Has not run on GitHub yet. The tests assume Debian 12 and root; some create namespaces.
+name: CI
+on: [push, pull_request]
+permissions: {contents: read}
+jobs:
+  test:
+    runs-on: ubuntu-latest
+    container: {image: "rust:1-bookworm", options: --privileged}
+    timeout-minutes: 90
+    steps:
+      - uses: actions/checkout@v4
+        with: {fetch-depth: 0}
+      - run: git config --global --add safe.directory "$PWD" && rustup component add clippy rustfmt
+      - run: .ci/run
