@@ -6,6 +6,7 @@ use crate::Error;
 use std::ffi::{CStr, c_char, c_int, c_void};
 use std::sync::OnceLock;
 
+#[cfg(unix)]
 const FILE_NAME: &CStr = c"libgssapi_krb5.so.2";
 
 /// Any opaque pointer.
@@ -41,6 +42,7 @@ macro_rules! functions {
             $(pub $name: unsafe extern "C" fn($($argument: $type),*) -> $result,)*
         }
 
+        #[cfg(unix)]
         fn load() -> Result<Library, Error> {
             let handle = open()?;
             Ok(Library {$(
@@ -89,12 +91,18 @@ functions! {
     krb5_cc_destroy(context: Raw, cache: Raw) -> i32;
 }
 
+#[cfg(not(unix))]
+fn load() -> Result<Library, Error> {
+    Err(Error::new("Kerberos is not supported on this platform; log in with DIGEST-MD5 instead"))
+}
+
 pub(super) fn library() -> Result<&'static Library, Error> {
     static LIBRARY: OnceLock<Result<Library, Error>> = OnceLock::new();
     LIBRARY.get_or_init(load).as_ref().map_err(Error::clone)
 }
 
 /// Checked at run time, because the packages set `crt-static` for the final crate only.
+#[cfg(unix)]
 fn is_statically_linked() -> bool {
     // SAFETY: `getauxval` has no preconditions. AT_BASE is the address of the dynamic loader.
     #[cfg(target_os = "linux")]
@@ -103,6 +111,7 @@ fn is_statically_linked() -> bool {
     cfg!(target_feature = "crt-static")
 }
 
+#[cfg(unix)]
 fn open() -> Result<Raw, Error> {
     if is_statically_linked() {
         return Err(Error::new(
@@ -115,6 +124,7 @@ fn open() -> Result<Raw, Error> {
     if handle.is_null() { Err(loader_error()) } else { Ok(handle) }
 }
 
+#[cfg(unix)]
 fn loader_error() -> Error {
     // SAFETY: `dlerror` returns null or a C string that is valid until this thread's next loader call.
     let reason = unsafe { copy_string(libc::dlerror()) }.unwrap_or_default();
