@@ -417,5 +417,6 @@ fn a_leader_that_is_elected_again_has_forgotten_its_truncated_writes() {
     // A new session would be a transaction, which hides the fault.
     let conn = c.open(leader, session, password);
     c.run_until("the session", |c| c.servers[&leader].conns[&conn].session == session);
+    assert_eq!(c.take(leader, conn), [Got::Connected { session, password }]);
     assert_eq!(create(&mut c, leader, conn, "/a", 0).0, 0);
 }
