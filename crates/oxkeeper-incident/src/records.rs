@@ -1,4 +1,8 @@
 //! The files in `dataDir/.incidents`: bounded lists of JSON lines. They are not synced, and a line that is unreadable is skipped.
+//!
+//! `events.jsonl` and `clients.jsonl` each have one older generation. A client has `session`, `address`, `identity` and
+//! `after`. An event has `time_ms`, `kind`, `text` and the optional fields of the server's `journal::Event`. The server
+//! does not need either file to start.
 
 use oxkeeper_storage::Disk;
 use oxkeeper_storage::disk::read_all;

@@ -1,5 +1,18 @@
 //! A run's trace: a hash of all events, which must be equal for equal seeds; counts for [`crate::coverage`]; and optionally one printed
 //! line per event. Lines are printed at once, because an assertion may abort the process.
+//!
+//! A printed trace starts with the seed's options. Each line then gives the time, the actor, the kind of event and its
+//! details.
+//!
+//! | Kind | Meaning |
+//! |---|---|
+//! | `start`, `crash`, `exit`, `resume` | Process lifecycle; `start` shows the recovered zxid |
+//! | `persist`, `control`, `peer`, `apply` | The replica's outputs, in order |
+//! | `ask`, `answer`, `event`, `session`, `holds lock` | Client activity |
+//! | `fault`, `undo`, `failpoint`, `heal` | Faults; the number is the argument for `--without` |
+//! | `failover step` | A hazard that is attached to a loss of the leader |
+//! | `drill` | The start of a drill |
+//! | `list`, `gets list`, `new list` | Membership changes |
 
 use std::collections::BTreeMap;
 use std::io::{self, Write};

@@ -2,6 +2,10 @@
 //!
 //! Invariant: the disk completes requests in order. Each request records the role that issued it, so a new role never
 //! acknowledges the writes of an old one (ZOOKEEPER-4541, ZOOKEEPER-4712, BG010).
+//!
+//! Followers can commit without the leader's disk, so unwritten proposals would pile up in memory. A server with a hung
+//! disk therefore gives up its role, and stays out of elections until the disk responds. An observer keeps its role,
+//! and so does a leader that the quorum needs: their clients may have nowhere to go, and ZooKeeper keeps serving them.
 
 use std::collections::VecDeque;
 

@@ -1,4 +1,9 @@
 //! `acceptedEpoch` and `currentEpoch`, and the bounds on epochs that peers may claim.
+//!
+//! A member that accepted the epoch of a failed candidate cannot follow a leader with a lower one, so that leader steps
+//! down and the next epoch is higher. With `reconfigEnabled` it does so for a non-member too, so that a removed server
+//! can be added again. The quorum port may be unauthenticated, so claims are bounded, and one packet cannot exhaust the
+//! epochs. A real lead of 1,000 would take as many consecutive failed elections.
 
 use oxkeeper_types::Epoch;
 use oxkeeper_types::limits::EPOCH_LEAP_MAX;

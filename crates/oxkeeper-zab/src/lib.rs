@@ -29,6 +29,38 @@
 //!
 //! When a server enters an election, the replica applies its whole log, committed or not, so that tree and log have the
 //! same zxid (ZOOKEEPER-2845). TRUNC later removes what was not committed and rebuilds the tree from disk.
+//!
+//! # Timeouts
+//!
+//! | Role | Waits for | Limit |
+//! |---|---|---|
+//! | Leader | Each quorum, and each learner's next packet during the handshake | `initLimit` |
+//! | Leader | A synchronised learner's next packet or ACK | `syncLimit` |
+//! | Learner | The leader, until it has acknowledged NEWLEADER | `initLimit` |
+//! | Learner | The leader, after that | `syncLimit` |
+//! | Both | Progress of a snapshot transfer | `initLimit` |
+//! | Both | The local disk, except for truncation and snapshot installation | `syncLimit` |
+//!
+//! # Minor differences from ZooKeeper
+//!
+//! `docs/ZAB.md` argues the major ones.
+//!
+//! | Case | ZooKeeper | Oxkeeper |
+//! |---|---|---|
+//! | Uncommitted membership in NEWLEADER | Active from UPTODATE | Active once committed |
+//! | COMMIT mismatch in synchronisation, gap, ACK of an unknown proposal | Warns | Closes the connection |
+//! | COMMIT mismatch in broadcast | Exits with status 12 | Synchronises again |
+//! | TRUNC or SNAP below a known commit | Obeys | Closes the connection |
+//! | Empty learner | DIFF if the window starts at 0 (ZOOKEEPER-4352) | SNAP |
+//! | TRUNC to 0 or ⟨e, 0⟩ | Sent; one transaction survives it | SNAP |
+//! | DIFF from disk | May include uncommitted transactions (ZOOKEEPER-2846) | Committed ones only |
+//! | Counter exhausted | Drops outstanding proposals | Commits them first |
+//! | Observer above the concurrent sync limits | Disconnected | Waits |
+//! | Observer ahead of the leader | Ends discovery | Not counted |
+//! | ⟨e, 0⟩ as a new leader's last zxid | In responses, votes and snapshots | Only in `srvr` and `stat` |
+//! | Two connections from one learner | Keeps both | Keeps the newer |
+//! | Learner connects before the election ends | Refused | Held for up to a second |
+//! | Learner older than ZooKeeper 3.4 | Served | Refused |
 
 #![forbid(unsafe_code)]
 

@@ -1,4 +1,7 @@
 //! Moves a source's history into the archive, and publishes only what is committed, verified and on disk.
+//!
+//! Nothing from a leader enters the manifest before its UPTODATE packet: until then its history may be uncommitted, and
+//! its snapshot fuzzy.
 
 use super::report::Reporter;
 use super::witness::{Evidence, Witness, has_earlier_node};

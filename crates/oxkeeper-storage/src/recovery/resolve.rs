@@ -1,4 +1,9 @@
 //! `oxkeeper resolve`: an operator's decision about this server's history, and the files that carry it to a running server.
+//!
+//! `.resolve` is written atomically, with one `key=value` per line: `keep` (a hexadecimal zxid) or `discard=true`,
+//! `time` in milliseconds since 1970, and `awaited`. The server removes it before it applies the decision, and the
+//! command removes it when it gives up, so only one of the two succeeds. For an awaited request the server then writes
+//! `.resolved`, which the command removes: the lines `time=` and `applied=true` or `false`, and a message.
 
 use crate::disk::{Disk, read_all};
 use crate::epoch_file::replace_file;

@@ -2,6 +2,9 @@
 //!
 //! Invariant: the committed transactions are a prefix of the log, and each is durable on a quorum of every membership in
 //! force.
+//!
+//! ACKs are cumulative, and the quorum need not include the leader. A follower's ACKs count from UPTODATE on; earlier
+//! ones, which ZooKeeper 3.8 sends, are remembered until then.
 
 use oxkeeper_proto::quorum::Packet;
 use oxkeeper_types::ensemble::{Ensemble, Role};

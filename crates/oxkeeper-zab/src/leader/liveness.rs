@@ -1,5 +1,10 @@
 //! Failure detection on a leader: sends PINGs twice per tick, closes the links of late learners, and steps down without a
 //! quorum.
+//!
+//! Voters can switch to a better candidate just after this server has decided that it won. Until its epoch is
+//! established, it therefore probes the voters that have not connected, and steps down when its supporters are no
+//! quorum. This cannot repeat on a stable network: a server decides only after a quorum has held for the finalize wait
+//! or all reachable voters have voted, and votes only improve within a round.
 
 use oxkeeper_types::{Millis, ServerId};
 

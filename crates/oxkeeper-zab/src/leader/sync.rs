@@ -2,6 +2,9 @@
 //! (NEWLEADER, ACK-LD and COMMIT-LD in the paper).
 //!
 //! This module executes a [`SyncPlan`] and limits concurrent observer syncs (QP080).
+//!
+//! The missing commits, the outstanding proposals and NEWLEADER are queued in one step, so nothing falls between them
+//! and live traffic.
 
 use oxkeeper_proto::quorum::Packet;
 use oxkeeper_types::persist::TxnBytes;

@@ -2,6 +2,9 @@
 //!
 //! The oracle is consulted only while the other voter is missing. Its grant becomes a [`Waiver`] in the quorum rule, so elections,
 //! discovery, commits and `sync` all follow it. Safety then rests on the oracle never authorising both voters, or a stale one.
+//!
+//! The I/O layer reads the file after a batch of inputs has arrived, and passes the result ahead of them, so no commit
+//! or `sync` rests on an older grant.
 
 use oxkeeper_types::Millis;
 
