@@ -175,7 +175,7 @@ fn empty_servers_never_overwrite_the_last_copy() {
     ensemble.start(&[3]);
     ensemble.wait_for_log(3, "oxkeeper resolve --discard");
     assert_eq!(ensemble.mode(3), None);
-    assert!(ensemble.ask(3, "srvr").contains("Advice: server 1 has history"));
+    eventually("srvr gives the advice", || ensemble.ask(3, "srvr").contains("Advice: server 1 has history"));
 
     ensemble.kill(&[1, 2]);
     ensemble.follow_advice(3, "--keep");
