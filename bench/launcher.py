@@ -160,13 +160,13 @@ def start_all(servers: Sequence[Server], argv: Argv = ()) -> None:
 
 
 @contextlib.contextmanager
-def ensemble(program: Argv, size: int = 1, settings: str = "") -> Iterator[list[Server]]:
-    """Servers that serve. `settings` adds zoo.cfg lines and may use {secure_port} and {admin_port}."""
+def ensemble(program: Argv, size: int = 1, settings: str = "", host: str = HOST) -> Iterator[list[Server]]:
+    """Servers that serve. `settings` adds zoo.cfg lines and may use {secure_port} and {admin_port}. Peers dial `host`."""
     with Scope("ensemble") as scope:
         servers = [Server(scope, "maxClientCnxns=0", program=program, myid=n + 1) for n in range(size)]
         for server in servers:
             server.configure(
-                *(peer.member() for peer in servers if size > 1),
+                *(peer.member(host) for peer in servers if size > 1),
                 f"admin.enableServer={str('{admin_port}' in settings).lower()}",
                 settings.format(secure_port=server.secure_port, admin_port=server.admin_port),
             )
