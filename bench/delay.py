@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Compares Oxkeeper with ZooKeeper on three servers that have a network delay between them. Clients have none.
 
-Runs in a network namespace of its own. Needs a JDK, ip and /dev/net/tun. docs/BENCHMARKS.md describes the method.
+Takes about 15 minutes, in a network namespace of its own. Needs a JDK, ip and /dev/net/tun. docs/BENCHMARKS.md describes the method.
 """
 
 import argparse
