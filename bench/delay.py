@@ -16,7 +16,7 @@ from delay_line import FAR, delay_line, measured_round_trip_ms
 from failover import Writers
 from launcher import HOST, Server, command, ensemble
 from tools import TOOLS, announce, build, in_mode, load
-from warmup import until_steady
+from warmup import MIXED_LOAD, until_steady
 
 LONE, PIPELINED = "--op set --conns 1 --keys 1", "--op set --pipeline 16"
 OVERHEAD_MAX = 1.15
@@ -45,7 +45,7 @@ def crash(servers: list[Server], writers: Writers) -> dict[str, float]:
 
 
 def warm_up(servers: list[Server]) -> None:
-    load(servers, "--op mix:50 --pipeline 4 --size 100 --secs 59 --warmup 1")
+    load(servers, MIXED_LOAD)
     if not until_steady(lambda: load(servers, f"{PIPELINED} --secs 4 --warmup 0.2")["ops"])[1]:
         sys.exit("bench/delay.py: ZooKeeper's rate is still rising; run again on an idle machine")
 

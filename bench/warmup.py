@@ -2,6 +2,8 @@
 
 from collections.abc import Callable
 
+# The arguments of oxkeeper-load for the first minute, before any workload's own warm-up.
+MIXED_LOAD = "--op mix:50 --pipeline 4 --size 100 --secs 59 --warmup 1"
 WINDOWS_MAX = 40
 GAIN_MAX = 1.05
 
