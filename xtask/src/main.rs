@@ -9,6 +9,7 @@ mod layers;
 mod legacy;
 mod links;
 mod mutants;
+mod test_targets;
 mod tidy;
 
 use std::path::PathBuf;
@@ -25,6 +26,7 @@ fn main() -> ExitCode {
             findings.extend(legacy::check(&root));
             findings.extend(mutants::check(&root));
             findings.extend(links::check(&root));
+            findings.extend(test_targets::check(&root));
             for finding in &findings {
                 println!("tidy: {finding}");
             }

@@ -1,6 +1,5 @@
 //! An ensemble's forwarding, syncs, session moves and expiry, watches and leader changes.
 
-mod cluster;
 #[path = "ensemble/failover.rs"]
 mod failover;
 #[path = "ensemble/leases.rs"]
@@ -16,8 +15,8 @@ mod resumption;
 #[path = "ensemble/transfer.rs"]
 mod transfer;
 
+use crate::cluster::{Cluster, Got};
 use bytes::Bytes;
-use cluster::{Cluster, Got};
 use oxkeeper_proto::client::{CreateRequest, PathWatchRequest, SetDataRequest};
 use oxkeeper_proto::extension::message::is_transfer_packet;
 use oxkeeper_proto::quorum::{Forwarded, Packet, Revalidate};

@@ -1,8 +1,6 @@
 //! A sliced read sends the same bytes as an atomic one at its beginning, whatever is written between its slices.
 
-mod common;
-
-use common::Server;
+use crate::common::Server;
 use oxkeeper_proto::client::{
     CreateRequest, DeleteRequest, MultiOp, PathWatchRequest, SetDataRequest, SetWatches2Request, write_multi,
 };

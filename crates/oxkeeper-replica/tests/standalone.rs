@@ -1,8 +1,6 @@
 //! A whole standalone server, request by request: sessions, order, durability, watches, the reaper.
 
-mod common;
-
-use common::{Got, Server};
+use crate::common::{Got, Server};
 use oxkeeper_proto::client::{
     CreateRequest, CreateTtlRequest, DeleteRequest, EventType, PathWatchRequest, SetDataRequest,
 };

@@ -1,8 +1,7 @@
 //! Connections over real sockets: ordering, back-pressure and protocol violations.
 
-mod common;
-
-use common::*;
+use super::TestServer;
+use crate::common::*;
 use std::io::Write;
 use std::net::Shutdown;
 use std::path::Path;

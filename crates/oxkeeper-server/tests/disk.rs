@@ -1,10 +1,8 @@
 //! What a server does with its disk: when it fails, the server ends, and acknowledges nothing more; when a thread of it fails, it
 //! ends as well. The server of each such case runs in a process of its own, which is this test once more.
 
-mod common;
-mod watched_disk;
-
-use common::*;
+use crate::common::*;
+use crate::watched_disk::{Call, WatchedDisk};
 use oxkeeper_server::util::panics;
 use oxkeeper_storage::Disk;
 use oxkeeper_storage::fault_disk::{Fault, FaultDisk};
@@ -14,7 +12,6 @@ use std::path::Path;
 use std::process::Command;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
-use watched_disk::{Call, WatchedDisk};
 
 /// The call of the disk that fails, counted from the first after the server has served.
 const NTH_CALL: &str = "OXKEEPER_TEST_FAILING_CALL";
@@ -46,7 +43,7 @@ fn a_failed_write_or_sync_ends_the_server_before_it_acknowledges() {
     }
     for nth in 1..=6 {
         let mut command = Command::new(std::env::current_exe().unwrap());
-        command.args(["--exact", "a_failed_write_or_sync_ends_the_server_before_it_acknowledges", "--nocapture"]);
+        command.args(["--exact", "disk::a_failed_write_or_sync_ends_the_server_before_it_acknowledges", "--nocapture"]);
         let output = command.env(NTH_CALL, nth.to_string()).output().unwrap();
         let said = String::from_utf8_lossy(&output.stdout);
         // A test that fails leaves with 101.
@@ -100,7 +97,7 @@ fn a_thread_that_fails_takes_the_process_along_also_where_panics_unwind() {
         serve_until_a_thread_fails();
     }
     let mut command = Command::new(std::env::current_exe().unwrap());
-    let name = "a_thread_that_fails_takes_the_process_along_also_where_panics_unwind";
+    let name = "disk::a_thread_that_fails_takes_the_process_along_also_where_panics_unwind";
     let output = command.args(["--exact", name, "--nocapture"]).env(FAILING_THREAD, "1").output().unwrap();
     let said = String::from_utf8_lossy(&output.stderr);
     assert_eq!(output.status.signal(), Some(6), "{said}{}", String::from_utf8_lossy(&output.stdout));

@@ -1,12 +1,10 @@
 //! The election port as peers see it: who dials, what is resent, and which failures are reported when.
 
-mod peer_common;
-
+use crate::peer_common::*;
 use oxkeeper_proto::election::{Greeting, Notification, PeerState};
 use oxkeeper_replica::output::PeerOutput;
 use oxkeeper_server::peer::learner_dial;
 use oxkeeper_types::{ServerId, Zxid};
-use peer_common::*;
 use std::io::Write;
 use std::net::TcpListener;
 use std::time::{Duration, Instant};

@@ -1,7 +1,6 @@
 //! `Server` and `TestEnsemble`, as an application's tests use them.
 
-mod watched_disk;
-
+use crate::watched_disk::WatchedDisk;
 use oxkeeper_launcher::{TIMEOUT, eventually};
 use oxkeeper_server::oxkeeper_client::blocking::{Client, Options};
 use oxkeeper_server::oxkeeper_client::{Acl, ClientError, CreateMode, Id, Perms};
@@ -12,7 +11,6 @@ use std::net::{TcpListener, TcpStream};
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
-use watched_disk::WatchedDisk;
 
 fn create(client: &Client, path: &str) -> Result<String, ClientError> {
     client.create(path, "", CreateMode::Persistent)

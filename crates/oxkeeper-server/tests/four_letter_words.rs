@@ -1,8 +1,7 @@
 //! Four-letter words over real sockets, in the formats captured from ZooKeeper 3.9.5.
 
-mod common;
-
-use common::*;
+use crate::common;
+use crate::common::*;
 use std::collections::BTreeSet;
 
 /// Replaces runs of digits, so that shapes can be compared.

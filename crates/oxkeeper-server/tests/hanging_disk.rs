@@ -1,16 +1,13 @@
 //! A server with a hung disk accepts a bounded amount of work, leaves the quorum, and rejoins when the disk recovers.
 
-mod common;
-mod watched_disk;
-
-use common::*;
+use crate::common::*;
+use crate::watched_disk::Gate;
 use oxkeeper_client::{CreateMode, ErrorCode};
 use oxkeeper_server::{Role, Server, TestEnsemble};
 use oxkeeper_types::limits::DISK_BYTES_MAX;
 use std::net::TcpStream;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
-use watched_disk::Gate;
 
 #[test]
 fn hung_disk_blocks_clients_with_bounded_memory() {

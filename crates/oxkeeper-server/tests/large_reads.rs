@@ -1,8 +1,6 @@
 //! Reads, reports and clean-ups that take several turns, over real sockets and alongside writes.
 
-mod common;
-
-use common::*;
+use crate::common::*;
 
 const CHILDREN: usize = 6000;
 

@@ -1,10 +1,8 @@
 //! Sessions whose requests or output are held up: a client that keeps sending keeps its session, a silent one loses it, and
 //! no backlog delays the news.
 
-mod common;
-mod watched_disk;
-
-use common::*;
+use crate::common::*;
+use crate::watched_disk::{Gate, WatchedDisk};
 use socket2::SockRef;
 use std::io::{Read, Write};
 use std::net::TcpStream;
@@ -12,7 +10,6 @@ use std::sync::Arc;
 use std::sync::mpsc::{RecvTimeoutError, channel};
 use std::thread::{scope, sleep};
 use std::time::{Duration, Instant};
-use watched_disk::{Gate, WatchedDisk};
 
 const CONFIG: &str = "tickTime=100\nminSessionTimeout=1000\nmaxSessionTimeout=600000\n";
 const SHORT_MS: i32 = 3000;

@@ -1,9 +1,7 @@
 //! TLS clients: their identities, rejections and metrics.
 
-mod common;
-
-use common::tls::{client, port_lines, relayed, store_lines};
-use common::{
+use crate::common::tls::{client, port_lines, relayed, store_lines};
+use crate::common::{
     Client, TIMEOUT, TestServer, connect_request, create, eventually, get, is_closed, request, three_members,
 };
 use oxkeeper_storage::fault_disk::FaultDisk;

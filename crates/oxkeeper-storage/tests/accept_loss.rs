@@ -1,14 +1,12 @@
 //! Tests of `--accept-data-loss-after`: what it discards, and that it keeps a copy.
 
-mod server;
-
+use crate::server::{Server, has_nodes};
 use oxkeeper_storage::disk::read_all;
 use oxkeeper_storage::epoch_file::read_epoch;
 use oxkeeper_storage::names::{ACCEPTED_EPOCH, CURRENT_EPOCH};
 use oxkeeper_storage::recovery::accept_loss::{Moved, accept_loss_after, last_kept};
 use oxkeeper_storage::{Disk, StorageError, StorageResult};
 use oxkeeper_types::{Epoch, Zxid};
-use server::{Server, has_nodes};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 

@@ -1,8 +1,9 @@
 //! Tests of members that have lost synced data: detection, degraded start and repair.
 
+#[path = "rollback/mod.rs"]
 mod rollback;
-mod server;
 
+use crate::server::{Server, apply, has_nodes};
 use bytes::Bytes;
 use oxkeeper_storage::fault_disk::{Fault, FaultDisk, Loss};
 use oxkeeper_storage::last_synced::LastSynced;
@@ -20,7 +21,6 @@ use oxkeeper_storage::{Dirs, Disk, Persister, StorageError, StorageResult, recov
 use oxkeeper_types::history::{HistoryId, Position};
 use oxkeeper_types::persist::{Persist, Persisted};
 use oxkeeper_types::{Epoch, Millis, Zxid};
-use server::{Server, apply, has_nodes};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 

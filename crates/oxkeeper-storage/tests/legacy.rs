@@ -3,13 +3,12 @@
 
 #[path = "legacy/decision.rs"]
 mod decision;
-mod server;
 
+use crate::server::Server;
 use oxkeeper_storage::last_synced::LastSynced;
 use oxkeeper_storage::log::LogReader;
 use oxkeeper_storage::{Compression, hole, names, recovery, restore, scrub, set_aside, upload, wound};
 use oxkeeper_types::{Epoch, Zxid};
-use server::Server;
 use std::sync::Arc;
 
 #[test]

@@ -1,7 +1,6 @@
 //! Tests of what recovery trusts, repairs, rejects and reports.
 
-mod server;
-
+use crate::server::{Server, apply, has_nodes};
 use oxkeeper_proto::txn::{Txn, TxnEntry, TxnHeader};
 use oxkeeper_storage::epoch_file::{read_epoch, write_epoch};
 use oxkeeper_storage::fault_disk::{Fault, Loss};
@@ -15,7 +14,6 @@ use oxkeeper_tree::Tree;
 use oxkeeper_types::acl::open_acl;
 use oxkeeper_types::persist::{Persist, Persisted};
 use oxkeeper_types::{Epoch, OpCode, SessionId, Zxid};
-use server::{Server, apply, has_nodes};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 

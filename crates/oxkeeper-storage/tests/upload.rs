@@ -1,13 +1,11 @@
 //! Restoring an uploaded snapshot, with a crash at every disk operation.
 
-mod server;
-
+use crate::server::Server;
 use oxkeeper_storage::fault_disk::{Fault, Loss};
 use oxkeeper_storage::recovery::identity::read_id;
 use oxkeeper_storage::recovery::restore::{Pending, Upload, install};
 use oxkeeper_storage::{Compression, StorageResult};
 use oxkeeper_types::{Epoch, Zxid};
-use server::Server;
 use std::sync::Arc;
 
 fn upload(server: &Server, snapshot: &[u8]) -> StorageResult<()> {

@@ -44,13 +44,3 @@ mod shell_terminal;
 mod shell_window;
 mod stored_data;
 mod tls;
-
-#[test]
-fn every_test_file_is_a_module() {
-    for entry in std::fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/tests")).unwrap() {
-        let file = entry.unwrap().file_name().into_string().unwrap();
-        if let Some(name) = file.strip_suffix(".rs").filter(|name| *name != "main") {
-            assert!(include_str!("main.rs").contains(&format!("\nmod {name};")), "add `mod {name};` to tests/main.rs");
-        }
-    }
-}

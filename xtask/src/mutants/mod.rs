@@ -65,7 +65,7 @@ const UNIT_TESTED: &[(&str, &[&str])] = &[
         ],
     ),
     (
-        "-p oxkeeper-replica --lib --test ensemble -- --skip admission::model",
+        "-p oxkeeper-replica --lib --test integration -- --skip admission::model",
         &[
             "answered-behind-silence",
             "client-ahead-welcome",
@@ -83,7 +83,7 @@ const UNIT_TESTED: &[(&str, &[&str])] = &[
         ],
     ),
     (
-        "-p oxkeeper-storage --lib --test crash --test degraded --test recovery",
+        "-p oxkeeper-storage --lib --test integration",
         &[
             "cut-not-synced",
             "foreign-log-read",
@@ -94,7 +94,7 @@ const UNIT_TESTED: &[(&str, &[&str])] = &[
         ],
     ),
     (
-        "-p oxkeeper-server --test combiner_model --test election_port",
+        "-p oxkeeper-server --test integration -- combiner_model:: election_port::",
         &["core-left-lying", "last-vote-not-repeated", "old-dial-taken"],
     ),
     ("-p oxkeeper-client --lib", &["certain-from-the-answer", "client-goes-back-in-time"]),

@@ -8,7 +8,7 @@ use oxkeeper_types::acl::open_acl;
 use oxkeeper_types::ensemble::Ensemble;
 use oxkeeper_types::{ConnId, ErrorCode, ServerId, Zxid, path};
 
-use crate::CREATE;
+use super::CREATE;
 
 const RECONFIG: i32 = 16;
 

@@ -1,5 +1,4 @@
 //! An in-process server on an in-memory disk, and a client that sends raw frames.
-#![allow(dead_code)]
 
 pub mod tls;
 
@@ -10,13 +9,12 @@ use std::io::{Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpStream};
 use std::sync::Arc;
 
-#[allow(unused_imports)]
 pub use oxkeeper_launcher::{TIMEOUT, eventually};
 
-/// Whether every connection uses TLS: `connections_tls.rs` reruns the tests of `connections.rs` that way.
-const IS_TLS: bool = env!("CARGO_CRATE_NAME").len() == "connections_tls".len();
+pub type TestServer = ServerOver<false>;
 
-pub struct TestServer {
+/// With `IS_TLS`, every connection uses TLS: `connections_tls.rs` reruns the tests of `connections.rs` that way.
+pub struct ServerOver<const IS_TLS: bool> {
     server: Server,
     pub address: SocketAddr,
     /// The TLS-only client port.
@@ -24,19 +22,19 @@ pub struct TestServer {
     pub disk: Arc<dyn Disk>,
 }
 
-impl TestServer {
+impl<const IS_TLS: bool> ServerOver<IS_TLS> {
     /// `lines` are added to zoo.cfg.
-    pub fn start(lines: &str) -> TestServer {
-        TestServer::start_on(Arc::new(FaultDisk::new()), lines)
+    pub fn start(lines: &str) -> Self {
+        Self::start_on(Arc::new(FaultDisk::new()), lines)
     }
-    pub fn start_on(disk: Arc<dyn Disk>, lines: &str) -> TestServer {
-        TestServer::start_with(disk, lines, None)
+    pub fn start_on(disk: Arc<dyn Disk>, lines: &str) -> Self {
+        Self::start_with(disk, lines, None)
     }
     /// One of the servers that `lines` names.
-    pub fn start_member(disk: Arc<dyn Disk>, lines: &str, my_id: usize) -> TestServer {
-        TestServer::start_with(disk, lines, Some(my_id as i64))
+    pub fn start_member(disk: Arc<dyn Disk>, lines: &str, my_id: usize) -> Self {
+        Self::start_with(disk, lines, Some(my_id as i64))
     }
-    fn start_with(disk: Arc<dyn Disk>, lines: &str, my_id: Option<i64>) -> TestServer {
+    fn start_with(disk: Arc<dyn Disk>, lines: &str, my_id: Option<i64>) -> Self {
         let secure = if IS_TLS { tls::port_lines() + "ssl.clientAuth=want\n" } else { String::new() };
         let mut builder = Server::builder()
             .config_text(&format!("dataDir=/data\ntickTime=2000\nmaxClientCnxns=60\n{secure}{lines}\n"))
@@ -53,7 +51,7 @@ impl TestServer {
         let secure_address = server.secure_client_address();
         let address = if IS_TLS { secure_address } else { server.client_address() };
         let address = SocketAddr::from(([127, 0, 0, 1], address.unwrap().port()));
-        TestServer { server, address, secure_address, disk }
+        Self { server, address, secure_address, disk }
     }
     pub fn stop(mut self) -> Arc<dyn Disk> {
         self.server.stop().unwrap();

@@ -1,12 +1,9 @@
 //! Scrapes running servers: the metrics have ZooKeeper's shapes, and every one of them moves when its event happens.
 
-#[path = "../common/mod.rs"]
-mod common;
 mod scrape;
-#[path = "../watched_disk/mod.rs"]
-mod watched_disk;
 
-use common::*;
+use crate::common::*;
+use crate::watched_disk::Gate;
 use oxkeeper_storage::fault_disk::FaultDisk;
 use scrape::{Target, free_ports};
 use std::collections::BTreeSet;
@@ -14,7 +11,6 @@ use std::io::Write;
 use std::net::TcpStream;
 use std::path::Path;
 use std::sync::Arc;
-use watched_disk::Gate;
 
 const DATA: &str = "/data/version-2";
 /// Nothing times out, however slow the machine is.
@@ -26,7 +22,7 @@ const MOVED_ELSEWHERE: &[(&str, &str)] = &[
     ("tests/connections.rs", "stale_replies stale_requests stale_requests_dropped sessionless_connections_expired"),
     ("tests/tls.rs", "non_mtls_local_conn_count outstanding_tls_handshake"),
     ("tests/tls.rs", "tls_handshake_exceeded unsuccessful_handshake"),
-    ("tests/metrics/main.rs", "oxkeeper_damaged_files damaged_files"),
+    ("tests/metrics/mod.rs", "oxkeeper_damaged_files damaged_files"),
     ("src/client/accounting.rs", "non_mtls_remote_conn_count"),
     ("src/core/probe/quorum.rs", "quit_leading_due_to_disloyal_voter"),
     ("../oxkeeper/tests/observer_masters.rs", "om_commit_process_time_ms om_proposal_process_time_ms"),
