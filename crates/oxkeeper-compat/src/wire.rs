@@ -1,14 +1,12 @@
-//! A raw framed connection. Unlike the client library, it can send invalid requests.
+//! The raw client for comparing servers: a closed or silent connection is a result here, not an error.
 
-use oxkeeper_proto::client::{ConnectRequest, ConnectResponse, RequestHeader, XID_EVENT};
-use oxkeeper_proto::frame::{self, Frame};
-use oxkeeper_proto::jute::{Reader, Writer};
+use oxkeeper_launcher::wire::{self, Handshake};
+use oxkeeper_proto::client::{ConnectResponse, XID_EVENT};
+use oxkeeper_proto::jute::Reader;
 use oxkeeper_types::{SessionId, Xid, Zxid};
-use std::io::{ErrorKind, Read, Write};
+use std::io::{ErrorKind, Write};
 use std::net::{SocketAddr, TcpStream};
-use std::time::{Duration, Instant};
-
-const FRAME_BYTES_MAX: usize = 64 << 20;
+use std::time::Duration;
 
 /// The result of a read.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -33,16 +31,13 @@ pub struct Hello {
 #[derive(Debug)]
 pub struct Connection {
     stream: TcpStream,
-    input: Vec<u8>,
-    pub patience: Duration,
 }
 
 impl Connection {
     pub fn open(address: SocketAddr, patience: Duration) -> std::io::Result<Connection> {
-        let stream = TcpStream::connect_timeout(&address, patience)?;
-        stream.set_nodelay(true)?;
+        let stream = wire::connect(address, patience)?;
         stream.set_write_timeout(Some(patience))?;
-        Ok(Connection { stream, input: Vec::new(), patience })
+        Ok(Connection { stream })
     }
 
     /// Sends bytes as they are. A failure shows at the next read: the server has closed.
@@ -51,53 +46,30 @@ impl Connection {
     }
 
     pub fn send_hello(&mut self, hello: &Hello) {
-        let request = ConnectRequest {
-            protocol_version: 0,
-            last_zxid_seen: hello.last_zxid,
+        let handshake = Handshake {
+            last_zxid: hello.last_zxid.0,
             timeout_ms: hello.timeout_ms,
-            session: hello.session,
-            password: hello.password.clone(),
+            session: hello.session.0,
+            password: &hello.password,
             read_only: hello.read_only,
         };
-        let mut out = Vec::new();
-        frame::append(&mut out, |b| request.write(&mut Writer::new(b)));
-        self.send_bytes(&out);
+        self.send_bytes(&handshake.encode());
     }
 
     pub fn send_request(&mut self, xid: Xid, op: i32, body: &[u8]) {
-        let mut out = Vec::new();
-        append_request(xid, op, body, &mut out);
-        self.send_bytes(&out);
+        self.send_bytes(&wire::request(xid.0, op, body));
     }
 
     /// The next frame, whatever it is.
     pub fn receive(&mut self) -> Received {
-        let deadline = Instant::now() + self.patience;
-        let mut chunk = [0; 64 * 1024];
-        loop {
-            match frame::next(&self.input, FRAME_BYTES_MAX) {
-                Frame::Whole { body, consumed } => {
-                    let body = body.to_vec();
-                    self.input.drain(..consumed);
-                    return Received::Frame(body);
-                }
-                // No server sends that; show it as it is.
-                Frame::BadLength(_) => return Received::Frame(std::mem::take(&mut self.input)),
-                Frame::Partial { .. } => {}
-            }
-            let Some(left) = deadline.checked_duration_since(Instant::now()).filter(|left| !left.is_zero()) else {
-                return Received::Silence;
-            };
-            if self.stream.set_read_timeout(Some(left)).is_err() {
-                return Received::Closed;
-            }
-            match self.stream.read(&mut chunk) {
-                Ok(0) => return Received::Closed,
-                Ok(n) => self.input.extend_from_slice(&chunk[..n]),
-                Err(e) if matches!(e.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut) => return Received::Silence,
-                Err(e) if e.kind() == ErrorKind::Interrupted => {}
-                Err(_) => return Received::Closed,
-            }
+        match wire::read_frame(&mut self.stream) {
+            Ok(body) => Received::Frame(body),
+            Err(error) => match error.kind() {
+                ErrorKind::WouldBlock | ErrorKind::TimedOut => Received::Silence,
+                // An impossible length must not pass for the other server's close.
+                ErrorKind::InvalidData => Received::Frame(error.to_string().into_bytes()),
+                _ => Received::Closed,
+            },
         }
     }
 
@@ -113,10 +85,7 @@ impl Connection {
 
 /// Appends a whole request frame.
 pub fn append_request(xid: Xid, op: i32, body: &[u8], out: &mut Vec<u8>) {
-    frame::append(out, |b| {
-        RequestHeader { xid, op }.write(&mut Writer::new(b));
-        b.extend_from_slice(body);
-    });
+    out.extend(wire::request(xid.0, op, body));
 }
 
 /// Whether a frame is a watch event.

@@ -3,12 +3,14 @@
 #![forbid(unsafe_code)]
 
 mod proxy;
+pub mod wire;
 
 use rustix::process::{Pid, kill_process};
+use socket2::{Domain, Socket, Type};
 use std::collections::VecDeque;
 use std::fs::{self, File};
 use std::io::{self, Read, Write};
-use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream, UdpSocket};
+use std::net::{Ipv4Addr, SocketAddr, TcpStream, UdpSocket};
 use std::ops::{Deref, DerefMut, Range};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
@@ -23,13 +25,12 @@ pub use rustix::process::Signal;
 pub const TIMEOUT: Duration = Duration::from_secs(60);
 /// Below Linux's ephemeral range, so that no outgoing connection takes the port of a server that is down.
 const PORTS: Range<u32> = 10_000..29_000;
-/// More ports than are picked before their servers start.
-const RESERVED_PORTS_MAX: usize = 64;
+/// More ports than concurrent tests use at once, and well below the usual limit of 1024 open files.
+const RESERVED_PORTS_MAX: usize = 256;
 
 /// A free loopback port, at which the ports at `offsets` above it are free too.
 pub fn free_base(offsets: &[u16]) -> io::Result<u16> {
     static NEXT: AtomicU32 = AtomicU32::new(0);
-    // Holding the UDP port of the same number keeps concurrent test processes from picking it.
     static RESERVED: Mutex<VecDeque<UdpSocket>> = Mutex::new(VecDeque::new());
     let count = PORTS.end - PORTS.start;
     let first = std::process::id().wrapping_mul(7919) % count;
@@ -37,15 +38,27 @@ pub fn free_base(offsets: &[u16]) -> io::Result<u16> {
     let step = offsets.len().max(1) as u32;
     for _ in 0..count {
         let base = (PORTS.start + (first + NEXT.fetch_add(step, Ordering::Relaxed)) % count) as u16;
-        let Ok(reservation) = UdpSocket::bind((Ipv4Addr::LOCALHOST, base)) else { continue };
-        if offsets.iter().all(|offset| TcpListener::bind((Ipv4Addr::LOCALHOST, base + offset)).is_ok()) {
+        let reservations: io::Result<Vec<_>> = offsets.iter().map(|offset| reserve(base + offset)).collect();
+        if let Ok(reservations) = reservations {
             let mut reserved = RESERVED.lock().unwrap_or_else(PoisonError::into_inner);
-            reserved.push_front(reservation);
+            reservations.into_iter().for_each(|reservation| reserved.push_front(reservation));
             reserved.truncate(RESERVED_PORTS_MAX);
             return Ok(base);
         }
     }
     Err(io::ErrorKind::AddrInUse.into())
+}
+
+/// Checks that a TCP port is free. Holding the UDP port of the same number keeps concurrent tests from picking it.
+fn reserve(port: u16) -> io::Result<UdpSocket> {
+    let address = SocketAddr::from((Ipv4Addr::LOCALHOST, port));
+    let reservation = UdpSocket::bind(address)?;
+
+    // The probe must not listen: a child that another thread is starting holds a copy of it, which would block the port.
+    let probe = Socket::new(Domain::IPV4, Type::STREAM, None)?;
+    probe.set_reuse_address(true)?;
+    probe.bind(&address.into())?;
+    Ok(reservation)
 }
 
 /// A free loopback port. Successive calls return different ones.

@@ -304,7 +304,7 @@ fn a_first_frame_is_read_as_a_handshake_whatever_it_is() {
     // The server reads xid -8 and op 0 as the protocol version and the start of lastZxidSeen.
     let body = [&[0; 4][..], &10_000i32.to_be_bytes(), &[0; 8], &frame(&[0; 16]), b"surplus"].concat();
     socket.write_all(&request(-8, 0, &body)).unwrap();
-    let response = read_frame(&mut socket);
+    let response = read_frame(&mut socket).unwrap();
     assert_eq!(i32::from_be_bytes(response[4..8].try_into().unwrap()), 10_000);
     assert_ne!(i64::from_be_bytes(response[8..16].try_into().unwrap()), 0, "a session");
 }

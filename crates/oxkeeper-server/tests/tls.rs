@@ -170,7 +170,5 @@ fn slow_handshake_does_not_block_other_clients() {
     for byte in connect_request(10_000, 0, &[0; 16]) {
         socket.write_all(&[byte]).unwrap();
     }
-    let mut length = [0; 4];
-    socket.read_exact(&mut length).unwrap();
-    assert_eq!(u32::from_be_bytes(length), 37);
+    assert_eq!(read_frame(&mut socket).unwrap().len(), 37);
 }

@@ -3,6 +3,7 @@
 use crate::processes::*;
 use oxkeeper_client::blocking::{Client, Options};
 use oxkeeper_client::{ClientError, CreateMode, Event, SessionState};
+use oxkeeper_launcher::wire::{connect_request, dial, frame, get, request};
 use oxkeeper_types::SessionId;
 use std::io::{Read, Write};
 use std::net::{Shutdown, TcpStream};
@@ -28,25 +29,9 @@ fn descriptors(server: &Single) -> usize {
 fn reasons(server: &Single) -> usize {
     server.said().iter().filter(|line| line.contains("closed the connection of")).count()
 }
-fn connected(port: u16) -> TcpStream {
-    TcpStream::connect(("127.0.0.1", port)).unwrap()
-}
-
-fn framed(body: &[u8]) -> Vec<u8> {
-    [&(body.len() as i32).to_be_bytes()[..], body].concat()
-}
 
 fn handshake() -> Vec<u8> {
-    let mut body = vec![0; 12];
-    body.extend_from_slice(&4000i32.to_be_bytes());
-    body.extend_from_slice(&[0; 8]);
-    body.extend_from_slice(&framed(&[0; 16]));
-    body.push(0);
-    framed(&body)
-}
-
-fn request(op: i32, body: &[u8]) -> Vec<u8> {
-    framed(&[&1i32.to_be_bytes()[..], &op.to_be_bytes(), body].concat())
+    connect_request(4000, 0, &[0; 16])
 }
 
 /// What a bad client sends, and whether it then shuts down its write side.
@@ -54,27 +39,27 @@ fn bad(kind: usize, random: &mut Random) -> (Vec<u8>, bool) {
     let after_handshake = |bytes: Vec<u8>| [handshake(), bytes].concat();
     match kind {
         // Garbage instead of a handshake, its length in range or not.
-        0 => (framed(&random.bytes(40)), true),
+        0 => (frame(&random.bytes(40)), true),
         1 => (random.bytes(64), true),
         // A truncated handshake or request.
         2 => (handshake()[..20].to_vec(), true),
-        3 => (after_handshake(request(1, b"\0\0\0\x02/a")[..14].to_vec()), true),
+        3 => (after_handshake(request(1, 1, b"\0\0\0\x02/a")[..14].to_vec()), true),
         // Invalid lengths.
         4 => (i32::to_be_bytes(-1 - (random.draw() % 1000) as i32).to_vec(), false),
         5 => (after_handshake(i32::MAX.to_be_bytes().to_vec()), false),
         6 => (after_handshake(2_000_000i32.to_be_bytes().to_vec()), false),
         // Unknown or internal operations.
-        7 => (after_handshake(request(1000 + (random.draw() % 1000) as i32, b"")), false),
+        7 => (after_handshake(request(1, 1000 + (random.draw() % 1000) as i32, b"")), false),
         // A short header, a body of the wrong type, or wrong inner lengths.
-        8 => (after_handshake(framed(&[1, 2])), false),
+        8 => (after_handshake(frame(&[1, 2])), false),
         9 => {
             let op = [1, 2, 3, 4, 5, 6, 7, 8, 14, 15, 101, 105, 106][(random.draw() % 13) as usize];
-            (after_handshake(request(op, &[0x7f, 0xff, 0xff, 0xff, 1, 2])), true)
+            (after_handshake(request(1, op, &[0x7f, 0xff, 0xff, 0xff, 1, 2])), true)
         }
         10 => {
             let length = (random.draw() % 200) as usize;
             let noise = random.bytes(length);
-            (after_handshake(framed(&noise)), true)
+            (after_handshake(frame(&noise)), true)
         }
         // Stays connected and silent.
         11 => (Vec::new(), false),
@@ -87,8 +72,7 @@ fn wave(port: u16, number: usize) {
     let mut random = Random(number as u64);
     let mut open: Vec<TcpStream> = Vec::new();
     for index in 0..PER_WAVE {
-        let mut socket = connected(port);
-        socket.set_read_timeout(Some(TIMEOUT)).unwrap();
+        let mut socket = dial(port);
         let (bytes, ends) = bad((number + index) % KINDS, &mut random);
         // The server may have closed it before everything is sent.
         let _ = socket.write_all(&bytes);
@@ -107,12 +91,10 @@ fn wave(port: u16, number: usize) {
 
 /// Requests more than it reads, and stays connected until it is dropped.
 fn slow_reader(port: u16) -> TcpStream {
-    let mut socket = connected(port);
+    let mut socket = dial(port);
     socket.write_all(&handshake()).unwrap();
-    let mut get = (b"/big".len() as i32).to_be_bytes().to_vec();
-    get.extend_from_slice(b"/big\0");
     for _ in 0..50 {
-        socket.write_all(&request(4, &get)).unwrap();
+        socket.write_all(&get(1, "/big", false)).unwrap();
     }
     socket
 }
@@ -243,7 +225,7 @@ fn the_oldest_unread_four_letter_responses_are_dropped() {
         client.create(&format!("/{}{n}", "x".repeat(NAME_BYTES)), b"", CreateMode::Ephemeral).unwrap();
     }
     let request = || {
-        let mut socket = connected(server.port);
+        let mut socket = dial(server.port);
         socket.write_all(b"dump").unwrap();
         socket.peek(&mut [0]).unwrap();
         socket

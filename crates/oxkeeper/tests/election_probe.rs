@@ -2,24 +2,19 @@
 
 use crate::processes::*;
 use crate::scripted::SCRIPTED;
+use oxkeeper_launcher::wire;
 use oxkeeper_proto::election::{Greeting, Notification, PeerState};
 use oxkeeper_proto::status;
 use oxkeeper_types::history::{MemberStatus, Position};
 use oxkeeper_types::{Epoch, ServerId, Zxid};
-use std::io::{ErrorKind, Read, Write};
+use std::io::{ErrorKind, Write};
 use std::net::TcpStream;
 use std::time::Instant;
 
 /// `None` once the server has closed the connection.
 fn read_body(socket: &mut TcpStream) -> Option<Vec<u8>> {
-    let mut length = [0; 4];
-    if let Err(error) = socket.read_exact(&mut length) {
-        assert!(matches!(error.kind(), ErrorKind::UnexpectedEof | ErrorKind::ConnectionReset), "{error}");
-        return None;
-    }
-    let mut body = vec![0; u32::from_be_bytes(length) as usize];
-    socket.read_exact(&mut body).unwrap();
-    Some(body)
+    let is_close = |kind| matches!(kind, ErrorKind::UnexpectedEof | ErrorKind::ConnectionReset);
+    wire::read_frame(socket).inspect_err(|error| assert!(is_close(error.kind()), "{error}")).ok()
 }
 
 #[test]

@@ -2,10 +2,9 @@
 
 use crate::processes::*;
 use oxkeeper_client::CreateMode;
+use oxkeeper_launcher::wire;
 use std::collections::BTreeMap;
-use std::io::{ErrorKind, Read, Write};
-use std::net::TcpStream;
-use std::time::Duration;
+use std::io::Write;
 
 #[test]
 fn three_servers_elect_serve_lose_their_leader_and_agree() {
@@ -92,13 +91,9 @@ fn without_a_quorum_no_client_is_served_and_commands_report_it() {
     assert_eq!(ensemble.ask(alone, "ruok"), "imok");
     assert_eq!(ensemble.ask(alone, "isro"), "null");
     // The connection is accepted, and closed after the client's handshake.
-    let mut client = TcpStream::connect(("127.0.0.1", ensemble.port(alone))).unwrap();
-    client.set_read_timeout(Some(Duration::from_secs(60))).unwrap();
-    let handshake =
-        [&44i32.to_be_bytes()[..], &[0; 12], &10_000i32.to_be_bytes(), &[0; 8], &16i32.to_be_bytes(), &[0; 16]];
-    client.write_all(&handshake.concat()).unwrap();
-    let end = client.read(&mut [0]).map_err(|error| error.kind());
-    assert!(matches!(end, Ok(0) | Err(ErrorKind::ConnectionReset)), "no answer, but {end:?}");
+    let mut client = wire::dial(ensemble.port(alone));
+    client.write_all(&wire::connect_request(10_000, 0, &[0; 16])).unwrap();
+    assert!(wire::is_closed(&mut client));
     ensemble.start_again(leader);
     ensemble.wait_for_leader(2);
     let text = ensemble.ask(alone, "conf");

@@ -1,10 +1,11 @@
 //! The binary as an image's entry point, in a directory instead of a container (`--root`).
 
 use crate::processes::{Scratch, Trio, eventually, free_ports, wait};
+use oxkeeper_launcher::Process;
 use std::os::unix::fs::{MetadataExt, PermissionsExt, chown};
 use std::os::unix::process::CommandExt;
 use std::path::Path;
-use std::process::{Child, Command, Output, Stdio};
+use std::process::{Command, Output, Stdio};
 
 /// Runs the binary under this link name, with only these variables.
 fn called_as(name: &str, variables: &[(&str, &str)], words: &[&str]) -> Command {
@@ -28,17 +29,17 @@ fn read(root: &Path, path: &str) -> String {
 }
 
 /// Starts a server under this link name, from a copy that every user may run, as in an image.
-fn start(root: &Path, name: &str, variables: &[(&str, &str)], command: &[&str]) -> Child {
+fn start(root: &Path, name: &str, variables: &[(&str, &str)], command: &[&str]) -> Process {
     let program = root.join("oxkeeper");
-    std::fs::hard_link(env!("CARGO_BIN_EXE_oxkeeper"), &program)
-        .or_else(|_| std::fs::copy(env!("CARGO_BIN_EXE_oxkeeper"), &program).map(drop))
-        .unwrap();
-    let log = std::fs::File::create(root.join("log")).unwrap();
+    if std::fs::hard_link(env!("CARGO_BIN_EXE_oxkeeper"), &program).is_err() {
+        // If this process wrote the copy, another test's child could hold it open, and running it would fail with ETXTBSY.
+        assert!(Command::new("cp").arg(env!("CARGO_BIN_EXE_oxkeeper")).arg(&program).status().unwrap().success());
+    }
     let mut server = Command::new(&program);
     server.arg0(name).args(["--root", root.to_str().unwrap()]).args(command);
-    server.env_clear().env("PATH", "/usr/bin:/bin").envs(variables.iter().copied()).stdin(Stdio::null());
+    server.env_clear().env("PATH", "/usr/bin:/bin").envs(variables.iter().copied());
     server.env("JAVA_TOOL_OPTIONS", "-Dzookeeper.admin.serverAddress=127.0.0.1 -Dzookeeper.admin.serverPort=0");
-    server.stdout(log.try_clone().unwrap()).stderr(log).spawn().unwrap()
+    Process::spawn(&mut server, &root.join("log")).unwrap()
 }
 
 #[test]

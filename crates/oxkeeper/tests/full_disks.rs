@@ -1,12 +1,11 @@
 //! Servers and `cleanup` on small tmpfs volumes. Each test runs itself again in a private mount namespace.
 
-use crate::processes::{Scratch, Single, Trio, eventually, free_ports, server, tree};
+use crate::processes::{Scratch, Single, Trio, ask, eventually, free_ports, server, tree};
 use oxkeeper_client::blocking::Client;
 use oxkeeper_client::{ClientError, CreateMode, ErrorCode};
 use oxkeeper_proto::client::{DeleteRequest, MultiOp, SetDataRequest};
 use std::fs::{self, File};
-use std::io::{BufRead, BufReader, Read, Write};
-use std::net::TcpStream;
+use std::io::{BufRead, BufReader, Write};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -92,9 +91,7 @@ fn create(client: &Client, paths: &[&str]) {
 }
 
 fn metric(port: u16, series: &str) -> f64 {
-    let (mut socket, mut text) = (TcpStream::connect(("127.0.0.1", port)).unwrap(), String::new());
-    socket.write_all(b"GET /metrics HTTP/1.0\r\n\r\n").unwrap();
-    socket.read_to_string(&mut text).unwrap();
+    let text = ask(port, "GET /metrics HTTP/1.0\r\n\r\n");
     text.lines().find_map(|line| line.strip_prefix(series)?.trim().parse().ok()).expect(series)
 }
 

@@ -45,7 +45,7 @@ fn only_a_connection_that_has_read_the_flags_differs_from_zookeeper() {
     assert!(client.is_closed());
 
     let mut client = Wire::plain(server.port);
-    std::io::Write::write_all(&mut client.socket, &[int(2 << 20), int(1), int(MULTI_READ)].concat()).unwrap();
+    client.raw.send(&[int(2 << 20), int(1), int(MULTI_READ)].concat());
     assert!(client.is_closed());
 }
 
@@ -313,8 +313,10 @@ fn large_multi_reads_share_one_budget() {
     let mut stalled = [(); 2].map(|()| Wire::keeper(server.port, F220));
     for wire in &mut stalled {
         // One of the two is closed meanwhile.
-        let _ =
-            std::io::Write::write_all(&mut wire.socket, &sized([&int(1), &int(code), &body[..]].concat())[..5_000_000]);
+        let _ = std::io::Write::write_all(
+            &mut wire.raw.socket,
+            &sized([&int(1), &int(code), &body[..]].concat())[..5_000_000],
+        );
     }
     server.wait_for_log("its multiRead exceeds largeRequestMaxBytes");
     drop(stalled);

@@ -61,7 +61,7 @@ fn starts_three_servers_prints_next_steps_and_keeps_the_data() {
     client.close().unwrap();
     // A server that exits is reported, and not restarted.
     let victim = victim_of(&child);
-    assert!(Command::new("kill").args(["-9", &victim]).status().unwrap().success());
+    signal_descendant(&victim, 9);
     read_until(&mut lines, "was killed (signal: 9");
     signal(&child, 15);
     read_until(&mut lines, "stopped; the data is in");

@@ -200,7 +200,7 @@ fn a_reused_pid_is_not_signalled() {
     other.wait().unwrap();
     // The same after the server was killed.
     home.wait_for_mode();
-    assert!(Command::new("kill").args(["-9", &home.process()]).status().unwrap().success());
+    signal_descendant(&home.process(), 9);
     eventually("another takes its place", || home.server(&["start"]).1 == "Starting zookeeper ... STARTED\n");
 }
 
@@ -242,7 +242,7 @@ fn in_the_foreground_the_server_takes_the_place_of_the_script() {
         let server = if no_exec.is_empty() { script.id().to_string() } else { children.trim().to_owned() };
         let name = read(Path::new(&format!("/proc/{server}/cmdline")));
         assert!(name.contains("oxkeeper\0server\0") && !name.contains("log.file"), "{name:?}");
-        assert!(Command::new("kill").arg(&server).status().unwrap().success());
+        signal_descendant(&server, 15);
         assert_eq!(wait(&mut script).code(), Some(0));
         let output = script.wait_with_output().unwrap();
         let said = String::from_utf8(output.stdout).unwrap();

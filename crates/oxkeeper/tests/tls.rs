@@ -3,6 +3,7 @@
 use crate::processes::*;
 use oxkeeper_client::tls::{Options, Reload, StoreFile, Tls, TlsError, rustls};
 use oxkeeper_client::{Client, ClientError, CreateMode, blocking};
+use oxkeeper_launcher::wire;
 use oxkeeper_tls::Context;
 use std::io::{BufRead, Write};
 use std::path::PathBuf;
@@ -198,13 +199,13 @@ fn each_response_has_its_own_tls_record() {
     let secured = Secured::start("tls-records", "");
     let options = Options { trust_store: Some(trusted()), key_store: own(), ..Options::new("") };
     let config = Context::for_client(options, Reload::Never).unwrap().client(None);
-    let socket = std::net::TcpStream::connect(("127.0.0.1", secured.server.port)).unwrap();
-    socket.set_read_timeout(Some(TIMEOUT)).unwrap();
+    let socket = wire::dial(secured.server.port);
     let connection = rustls::ClientConnection::new(config, "localhost".try_into().unwrap()).unwrap();
     let mut stream = rustls::StreamOwned::new(connection, socket);
-    let (connect, ping) = ([44, 0, 0, 0, 40_000, 0, 0, 16, 0, 0, 0, 0], [8, -2, 11]);
-    for (request, count) in [(&connect[..], 1), (&ping[..], 200)] {
-        stream.write_all(&request.repeat(count).into_iter().flat_map(i32::to_be_bytes).collect::<Vec<_>>()).unwrap();
+    let connect = wire::connect_request(40_000, 0, &[0; 16]);
+    let ping = wire::request(-2, wire::PING, &[]);
+    for (request, count) in [(connect, 1), (ping, 200)] {
+        stream.write_all(&request.repeat(count)).unwrap();
         for _ in 0..count {
             // rustls returns one record at a time.
             let record = stream.fill_buf().unwrap();

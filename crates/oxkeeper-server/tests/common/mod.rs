@@ -1,4 +1,4 @@
-//! An in-process server on an in-memory disk, and a client that sends raw frames.
+//! An in-process server on an in-memory disk.
 
 pub mod tls;
 
@@ -9,6 +9,7 @@ use std::io::{Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpStream};
 use std::sync::Arc;
 
+pub use oxkeeper_launcher::wire::*;
 pub use oxkeeper_launcher::{TIMEOUT, eventually};
 
 pub type TestServer = ServerOver<false>;
@@ -95,112 +96,4 @@ pub fn free_port() -> u16 {
 /// The `server.N` lines of three members.
 pub fn three_members() -> String {
     (1..=3).map(|id| format!("server.{id}=127.0.0.1:{}:{}\n", free_port(), free_port())).collect()
-}
-
-/// Whether the peer has closed or reset the connection.
-pub fn is_closed(socket: &mut TcpStream) -> bool {
-    let mut byte = [0; 1];
-    match socket.read(&mut byte) {
-        Ok(n) => n == 0,
-        Err(e) => e.kind() == std::io::ErrorKind::ConnectionReset,
-    }
-}
-
-#[derive(Debug, PartialEq, Eq, Clone)]
-pub struct Reply {
-    pub xid: i32,
-    pub zxid: i64,
-    pub error: i32,
-    pub body: Vec<u8>,
-}
-
-pub struct Client {
-    pub socket: TcpStream,
-    pub session: i64,
-    pub password: Vec<u8>,
-    pub timeout: i32,
-}
-
-pub fn frame(body: &[u8]) -> Vec<u8> {
-    let mut out = (body.len() as i32).to_be_bytes().to_vec();
-    out.extend_from_slice(body);
-    out
-}
-pub fn text(value: &str) -> Vec<u8> {
-    frame(value.as_bytes())
-}
-pub fn connect_request(timeout: i32, session: i64, password: &[u8]) -> Vec<u8> {
-    let mut b = vec![0; 4 + 8];
-    b.extend_from_slice(&timeout.to_be_bytes());
-    b.extend_from_slice(&session.to_be_bytes());
-    b.extend(frame(password));
-    b.push(0);
-    frame(&b)
-}
-pub fn request(xid: i32, op: i32, body: &[u8]) -> Vec<u8> {
-    let mut b = xid.to_be_bytes().to_vec();
-    b.extend_from_slice(&op.to_be_bytes());
-    b.extend_from_slice(body);
-    frame(&b)
-}
-pub fn create(xid: i32, path: &str, data: &[u8], flags: i32) -> Vec<u8> {
-    let mut b = text(path);
-    b.extend(frame(data));
-    b.extend_from_slice(&1i32.to_be_bytes());
-    b.extend_from_slice(&31i32.to_be_bytes());
-    b.extend(text("world"));
-    b.extend(text("anyone"));
-    b.extend_from_slice(&flags.to_be_bytes());
-    request(xid, 1, &b)
-}
-pub fn set(xid: i32, path: &str, data: &[u8]) -> Vec<u8> {
-    let mut b = text(path);
-    b.extend(frame(data));
-    b.extend_from_slice(&(-1i32).to_be_bytes());
-    request(xid, 5, &b)
-}
-pub fn get(xid: i32, path: &str, watch: bool) -> Vec<u8> {
-    let mut b = text(path);
-    b.push(u8::from(watch));
-    request(xid, 4, &b)
-}
-pub const PING: i32 = 11;
-pub const CLOSE: i32 = -11;
-pub const SASL: i32 = 102;
-
-impl Client {
-    pub fn open(socket: TcpStream) -> Client {
-        Client::resume(socket, 10_000, 0, &[0; 16])
-    }
-    pub fn resume(mut socket: TcpStream, timeout: i32, session: i64, password: &[u8]) -> Client {
-        socket.write_all(&connect_request(timeout, session, password)).unwrap();
-        let response = read_frame(&mut socket);
-        let timeout = i32::from_be_bytes(response[4..8].try_into().unwrap());
-        let session = i64::from_be_bytes(response[8..16].try_into().unwrap());
-        Client { socket, session, password: response[20..36].to_vec(), timeout }
-    }
-    pub fn send(&mut self, bytes: &[u8]) {
-        self.socket.write_all(bytes).unwrap();
-    }
-    pub fn receive(&mut self) -> Reply {
-        let body = read_frame(&mut self.socket);
-        Reply {
-            xid: i32::from_be_bytes(body[0..4].try_into().unwrap()),
-            zxid: i64::from_be_bytes(body[4..12].try_into().unwrap()),
-            error: i32::from_be_bytes(body[12..16].try_into().unwrap()),
-            body: body[16..].to_vec(),
-        }
-    }
-    pub fn call(&mut self, bytes: &[u8]) -> Reply {
-        self.send(bytes);
-        self.receive()
-    }
-}
-
-pub fn read_frame(socket: &mut TcpStream) -> Vec<u8> {
-    let mut length = [0; 4];
-    socket.read_exact(&mut length).unwrap();
-    let mut body = vec![0; i32::from_be_bytes(length) as usize];
-    socket.read_exact(&mut body).unwrap();
-    body
 }

@@ -28,7 +28,8 @@ use std::sync::mpsc::{Receiver, Sender, channel};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-pub const TIMEOUT: Duration = Duration::from_secs(60);
+pub use oxkeeper_launcher::TIMEOUT;
+pub use oxkeeper_launcher::wire::{dial, is_closed, read_frame};
 
 /// A member whose core forwards its events to `events`.
 pub struct Member {
@@ -191,11 +192,6 @@ pub fn frame(notification: &Notification) -> Vec<u8> {
     bytes
 }
 
-pub fn dial(port: u16) -> TcpStream {
-    let socket = TcpStream::connect(("127.0.0.1", port)).unwrap();
-    socket.set_read_timeout(Some(TIMEOUT)).unwrap();
-    socket
-}
 pub fn accept(listener: &TcpListener) -> TcpStream {
     let (socket, _) = listener.accept().unwrap();
     socket.set_read_timeout(Some(TIMEOUT)).unwrap();
@@ -211,16 +207,5 @@ pub fn read_greeting(socket: &mut TcpStream) -> (i64, String) {
     (i64::from_be_bytes(head[8..16].try_into().unwrap()), String::from_utf8(text).unwrap())
 }
 pub fn read_vote(socket: &mut TcpStream) -> Notification {
-    let mut length = [0; 4];
-    socket.read_exact(&mut length).unwrap();
-    let mut body = vec![0; i32::from_be_bytes(length) as usize];
-    socket.read_exact(&mut body).unwrap();
-    Notification::read(&body).unwrap().unwrap()
-}
-/// Whether the peer has closed or reset the connection.
-pub fn is_closed(socket: &mut TcpStream) -> bool {
-    match socket.read(&mut [0; 1]) {
-        Ok(n) => n == 0,
-        Err(e) => e.kind() == std::io::ErrorKind::ConnectionReset,
-    }
+    Notification::read(&read_frame(socket).unwrap()).unwrap().unwrap()
 }

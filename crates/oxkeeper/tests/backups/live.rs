@@ -189,8 +189,7 @@ fn long_steps_report_progress_on_stderr() {
     let down = Trio::new("backup-progress", |_, text, _| text);
     let (archive, reports) = (down.dir().join("archive"), down.dir().join("stderr"));
     let mut command_line = command("backup --timeout 60s", &[&down.config(1), &down.dir().join("unused")]);
-    let waiting =
-        Follower { child: command_line.stderr(fs::File::create(&reports).unwrap()).spawn().unwrap(), reports };
+    let waiting = Process::spawn(&mut command_line, &reports).unwrap();
 
     let (scratch, server) = single("backup-progress", "");
     for path in ["/a", "/b"] {
@@ -208,5 +207,5 @@ fn long_steps_report_progress_on_stderr() {
     let stderr = String::from_utf8(output.stderr).unwrap();
     assert!(stderr.contains("Exporting: 1.72 MiB\n"), "{stderr}");
     serde_json::from_slice::<Value>(&[&first, &output.stdout[..]].concat()).unwrap();
-    eventually("the wait is reported", || fs::read_to_string(&waiting.reports).unwrap().contains("Waiting up to 60s"));
+    eventually("the wait is reported", || waiting.log().contains("Waiting up to 60s"));
 }

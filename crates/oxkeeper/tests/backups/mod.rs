@@ -7,11 +7,12 @@ mod live;
 
 use crate::processes::shell::Ran;
 use crate::processes::*;
+use oxkeeper_launcher::Process;
 use serde_json::Value;
 use std::ffi::OsStr;
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command};
+use std::process::Command;
 
 /// `oxkeeper` with the words of `options`, then the paths.
 fn command(options: &str, paths: &[&dyn AsRef<OsStr>]) -> Command {
@@ -41,21 +42,22 @@ fn export(archive: &Path, options: &str) -> Vec<Value> {
 
 /// A running `backup --follow`.
 struct Follower {
-    child: Child,
-    reports: PathBuf,
+    child: Process,
 }
 
 impl Follower {
     fn start(config: &Path, archive: &Path, options: &str) -> Follower {
         let reports = archive.with_extension("out");
+        // Drops the reports of an earlier run.
+        fs::write(&reports, "").unwrap();
         let options = format!("backup --follow --json --timeout 60s --interval 20ms {options}");
-        let child = command(&options, &[&config, &archive]).stdout(fs::File::create(&reports).unwrap()).spawn();
-        Follower { child: child.unwrap(), reports }
+        let child = Process::spawn(&mut command(&options, &[&config, &archive]), &reports);
+        Follower { child: child.unwrap() }
     }
 
     /// The last zxid that it reported as safe.
     fn safe(&self) -> Option<i64> {
-        let text = fs::read_to_string(&self.reports).unwrap();
+        let text = self.child.log();
         let report: Value = text.lines().rev().find_map(|line| serde_json::from_str(line).ok())?;
         Some(i64::from_str_radix(&report["safe_zxid"].as_str().unwrap()[2..], 16).unwrap())
     }
@@ -67,12 +69,5 @@ impl Follower {
     fn stop(mut self) {
         signal(&self.child, 15);
         assert!(wait(&mut self.child).success());
-    }
-}
-
-impl Drop for Follower {
-    fn drop(&mut self) {
-        let _ = self.child.kill();
-        let _ = self.child.wait();
     }
 }

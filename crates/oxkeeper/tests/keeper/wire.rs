@@ -1,10 +1,10 @@
-//! A client that sends raw frames. It encodes Keeper's requests itself, so that it shares no mistake with the server.
+//! Keeper's requests for the raw client. They are encoded here, so that they share no mistake with the server.
 
-use crate::processes::TIMEOUT;
+use oxkeeper_launcher::wire::{self, Client};
 use oxkeeper_proto::jute::{Reader, Writer, read_stat};
 use oxkeeper_types::{ErrorCode, Stat, Zxid};
-use std::io::{ErrorKind, Read, Write};
-use std::net::TcpStream;
+
+pub use oxkeeper_launcher::wire::int;
 
 pub const FLAGS: &str = "/keeper/feature_flags";
 pub const ALL: u8 = 0;
@@ -30,12 +30,8 @@ pub const ANY: Stat = Stat {
 /// A request's type and body.
 pub type Op = (i32, Vec<u8>);
 
-pub fn int(value: i32) -> Vec<u8> {
-    value.to_be_bytes().to_vec()
-}
-
 pub fn sized(bytes: impl AsRef<[u8]>) -> Vec<u8> {
-    [&int(bytes.as_ref().len() as i32), bytes.as_ref()].concat()
+    wire::frame(bytes.as_ref())
 }
 
 pub fn stat_bytes(stat: &Stat) -> Vec<u8> {
@@ -50,7 +46,7 @@ pub fn op(code: i32, path: &str, rest: &[u8]) -> Op {
 
 /// A create of type `code` that grants everyone `perms`.
 pub fn create_as(code: i32, path: &str, data: &[u8], perms: i32, flags: i32) -> Op {
-    op(code, path, &[sized(data), int(1), int(perms), sized("world"), sized("anyone"), int(flags)].concat())
+    op(code, path, &[sized(data), wire::world_acl(perms), int(flags)].concat())
 }
 
 pub fn create(path: &str, data: &[u8], flags: i32) -> Op {
@@ -99,17 +95,12 @@ pub struct Reply {
 }
 
 pub struct Wire {
-    pub socket: TcpStream,
+    pub raw: Client,
 }
 
 impl Wire {
     pub fn plain(port: u16) -> Wire {
-        let mut wire = Wire { socket: TcpStream::connect(("127.0.0.1", port)).unwrap() };
-        wire.socket.set_read_timeout(Some(TIMEOUT)).unwrap();
-        wire.socket.set_nodelay(true).unwrap();
-        wire.socket.write_all(&sized([vec![0; 12], int(600_000), vec![0; 8], sized([0; 16])].concat())).unwrap();
-        wire.frame();
-        wire
+        Wire { raw: Client::resume(wire::dial(port), 600_000, 0, &[0; 16]) }
     }
 
     /// A connection that has read the flags, which must be these.
@@ -121,23 +112,13 @@ impl Wire {
 
     /// Sends the requests at once. Their xids count from 1.
     pub fn send(&mut self, ops: impl IntoIterator<Item = Op>) {
-        let frames = ops.into_iter().zip(1..).map(|((code, body), xid)| sized([int(xid), int(code), body].concat()));
-        self.socket.write_all(&frames.collect::<Vec<_>>().concat()).unwrap();
-    }
-
-    fn frame(&mut self) -> Vec<u8> {
-        let mut length = [0; 4];
-        self.socket.read_exact(&mut length).unwrap();
-        let mut frame = vec![0; u32::from_be_bytes(length) as usize];
-        self.socket.read_exact(&mut frame).unwrap();
-        frame
+        let frames = ops.into_iter().zip(1..).map(|((code, body), xid)| wire::request(xid, code, &body));
+        self.raw.send(&frames.collect::<Vec<_>>().concat());
     }
 
     pub fn receive(&mut self) -> Reply {
-        let frame = self.frame();
-        let r = &mut Reader::unbounded(&frame);
-        let (xid, zxid, error) = (r.int().unwrap(), Zxid(r.long().unwrap()), r.int().unwrap());
-        Reply { xid, zxid, error: ErrorCode::from_number(error).unwrap(), body: r.remaining().to_vec() }
+        let wire::Reply { xid, zxid, error, body } = self.raw.receive();
+        Reply { xid, zxid: Zxid(zxid), error: ErrorCode::from_number(error).unwrap(), body }
     }
 
     pub fn call(&mut self, op: Op) -> Reply {
@@ -165,6 +146,6 @@ impl Wire {
     }
 
     pub fn is_closed(&mut self) -> bool {
-        self.socket.read(&mut [0]).map_or_else(|error| error.kind() == ErrorKind::ConnectionReset, |read| read == 0)
+        wire::is_closed(&mut self.raw.socket)
     }
 }

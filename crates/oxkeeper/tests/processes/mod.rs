@@ -7,6 +7,7 @@ pub mod window;
 
 use oxkeeper_client::blocking::{Client, Options};
 use oxkeeper_launcher::{self as launcher, Process, Signal, base_config};
+use rustix::process::{Pid, kill_process};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
@@ -46,6 +47,12 @@ pub fn wait(child: &mut Child) -> ExitStatus {
 
 pub fn signal(child: &Child, number: i32) {
     launcher::signal(child, Signal::from_named_raw(number).unwrap()).unwrap();
+}
+
+/// Signals a process that one of the test's own children has started.
+pub fn signal_descendant(pid: &str, number: i32) {
+    let pid = Pid::from_raw(pid.trim().parse().unwrap()).unwrap();
+    kill_process(pid, Signal::from_named_raw(number).unwrap()).unwrap();
 }
 
 fn status(child: &Child, name: &str) -> u64 {

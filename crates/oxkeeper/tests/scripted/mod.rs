@@ -3,6 +3,7 @@
 
 use crate::processes::{TIMEOUT, Trio, eventually};
 use bytes::{Bytes, BytesMut};
+use oxkeeper_launcher::wire;
 use oxkeeper_proto::election::{Greeting, Notification, PeerState};
 use oxkeeper_proto::quorum::{AckEpoch, LEARNER_PROTOCOL, LearnerInfo, Packet, PacketRead, read};
 use oxkeeper_types::{Epoch, ServerId, Zxid};
@@ -237,10 +238,7 @@ fn be_elected(mut socket: TcpStream) -> io::Result<()> {
     Greeting { server: leader, addresses: vec!["127.0.0.1:1".into()] }.write(&mut bytes);
     socket.write_all(&bytes)?;
     loop {
-        let mut length = [0; 4];
-        socket.read_exact(&mut length)?;
-        let mut body = vec![0; i32::from_be_bytes(length) as usize];
-        socket.read_exact(&mut body)?;
+        let body = wire::read_frame(&mut socket)?;
         let heard = Notification::read(&body).unwrap().unwrap();
         if heard.state != PeerState::Looking {
             continue;
