@@ -12,13 +12,23 @@ mod mutants;
 mod test_targets;
 mod tidy;
 
+use clap::Parser;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
+/// Project tasks
+#[derive(Parser)]
+#[command(bin_name = "cargo xtask")]
+enum Task {
+    /// Check the rules of the code base
+    Tidy,
+    /// Inject bugs into a copy of the product, and check that the tests find them
+    Mutants(mutants::Options),
+}
+
 fn main() -> ExitCode {
-    let task = std::env::args().nth(1).unwrap_or_default();
-    match task.as_str() {
-        "tidy" => {
+    match Task::parse() {
+        Task::Tidy => {
             let root = root();
             let mut findings = tidy::check(&root);
             findings.extend(compat::check(&root));
@@ -33,11 +43,7 @@ fn main() -> ExitCode {
             println!("tidy: {} findings", findings.len());
             if findings.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
         }
-        "mutants" => mutants::run(&root(), &std::env::args().skip(2).collect::<Vec<_>>()),
-        other => {
-            eprintln!("xtask: unknown task '{other}'; tasks: tidy, mutants");
-            ExitCode::from(2)
-        }
+        Task::Mutants(options) => mutants::run(&root(), options),
     }
 }
 

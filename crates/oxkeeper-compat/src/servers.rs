@@ -15,6 +15,8 @@ use std::time::Duration;
 pub const REFERENCE_SCRIPT_VARIABLE: &str = "OXKEEPER_REFERENCE";
 /// Where that script is in a checkout.
 const REFERENCE_SCRIPT_DEFAULT: &str = "tests/reference/zookeeper";
+/// The command that runs this checkout's release build.
+pub const DEFAULT_CANDIDATE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../target/release/oxkeeper server {conf}");
 /// The super user of all servers started here, and its `superDigest` value.
 pub const SUPER: &str = "super:secret";
 pub(crate) const SUPER_DIGEST: &str = "super:lK75jTNcA+U9vtVEw5vB51mj/w4=";
@@ -63,6 +65,12 @@ impl ServerKind {
     }
     pub fn is_java(&self) -> bool {
         matches!(self, ServerKind::Java { .. })
+    }
+}
+
+impl From<&str> for ServerKind {
+    fn from(text: &str) -> ServerKind {
+        ServerKind::parse(text)
     }
 }
 

@@ -18,6 +18,8 @@ mod storage;
 mod transfer;
 mod zab;
 
+use clap::builder::PossibleValuesParser;
+use std::num::NonZeroUsize;
 use std::path::Path;
 use std::process::ExitCode;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
@@ -109,38 +111,21 @@ pub fn check(root: &Path) -> Vec<String> {
     scratch::mismatches(root).into_iter().chain(unknown).collect()
 }
 
-struct Options {
-    mutants: Vec<&'static Mutant>,
+#[derive(clap::Args)]
+pub struct Options {
+    /// The mutants to try; all by default
+    #[arg(value_parser = PossibleValuesParser::new(all().map(|mutant| mutant.name)), hide_possible_values = true)]
+    names: Vec<String>,
+    /// The most simulator seeds to search
+    #[arg(long, default_value_t = SEEDS, value_parser = clap::value_parser!(u64).range(1..))]
     seeds: u64,
-    jobs: usize,
+    /// Searches to run at a time
+    #[arg(long, default_value = "2")]
+    jobs: NonZeroUsize,
 }
 
-impl Options {
-    fn parse(words: &[String]) -> Result<Options, String> {
-        let (mut names, mut seeds, mut jobs) = (Vec::new(), SEEDS, 2);
-        let mut words = words.iter();
-        while let Some(word) = words.next() {
-            let mut number = || {
-                let number = words.next().and_then(|number| number.parse().ok()).filter(|number| *number > 0);
-                number.ok_or_else(|| format!("{word} needs a number"))
-            };
-            match word.as_str() {
-                "--seeds" => seeds = number()?,
-                "--jobs" => jobs = number()? as usize,
-                name if all().any(|mutant| mutant.name == name) => names.push(name),
-                unknown => {
-                    let known: Vec<&str> = all().map(|mutant| mutant.name).collect();
-                    return Err(format!("there is no mutant '{unknown}'; there are: {}", known.join(", ")));
-                }
-            }
-        }
-        let mutants = all().filter(|mutant| names.is_empty() || names.contains(&mutant.name)).collect();
-        Ok(Options { mutants, seeds, jobs })
-    }
-}
-
-pub fn run(root: &Path, words: &[String]) -> ExitCode {
-    match Options::parse(words).and_then(|options| run_mutants(root, options)) {
+pub fn run(root: &Path, options: Options) -> ExitCode {
+    match run_mutants(root, options) {
         Ok(0) => ExitCode::SUCCESS,
         Ok(_) => ExitCode::FAILURE,
         Err(text) => {
@@ -151,7 +136,11 @@ pub fn run(root: &Path, words: &[String]) -> ExitCode {
 }
 
 /// Prints a line for each mutant, and returns the number of survivors.
-fn run_mutants(root: &Path, Options { mut mutants, seeds, jobs }: Options) -> Result<usize, String> {
+fn run_mutants(root: &Path, Options { names, seeds, jobs }: Options) -> Result<usize, String> {
+    let is_selected = |mutant: &&Mutant| names.is_empty() || names.iter().any(|name| name == mutant.name);
+    let mut mutants: Vec<_> = all().filter(is_selected).collect();
+    let jobs = jobs.get();
+
     let survivors = AtomicUsize::new(0);
     let report = |Mutant { name, what, like, .. }: &Mutant, found: Option<String>| match found {
         Some(by) => println!("ok {name}: found by {by}"),

@@ -2,9 +2,10 @@
 
 #![forbid(unsafe_code)]
 
+use clap::Parser;
 use oxkeeper_compat::lockstep::{self, Pair};
 use oxkeeper_compat::program;
-use oxkeeper_compat::servers::{Server, ServerConfig, ServerKind, workspace_root};
+use oxkeeper_compat::servers::{DEFAULT_CANDIDATE, Server, ServerConfig, ServerKind};
 use oxkeeper_compat::step::{Program, Step};
 use oxkeeper_compat::{departures, four_letter, report, shrink};
 use std::process::ExitCode;
@@ -12,98 +13,56 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-const USAGE: &str = "\
-oxkeeper-differential: the same random requests on a reference server and on a candidate, compared byte for byte
-
-  --programs N       programs to play (20)
-  --requests N       steps in each (300)
-  --seed N           seed of the first program; each next one counts up (1)
-  --jobs N           programs at a time (2)
-  --reference WHAT   java:VERSION, or a command with {conf} for the path of its zoo.cfg (java:3.9.5)
-  --candidate WHAT   the same; default: target/release/oxkeeper server {conf}
-  --shrink-tries N   how often a failing program may be run again to make it small (80; 0 shows it as it is)
-  --failures N       stop after this many failing programs (1)
-  --restarts         crash and restart both servers within each program, on their own files and on each other's
-  --reaper           programs that wait for containers and TTL nodes to go
-  --departures       check the list of intended differences instead, on both servers
-  --show             print every step of every program with what came back
-  --four-letter      compare the shapes of the four-letter words' answers after each program as well
-
-java:VERSION needs the script that starts it: tests/reference/zookeeper, or the one that OXKEEPER_REFERENCE names.
-Ends with 0 where all agree, 1 where something differs, 2 where a server can not be run.";
-
+/// Send the same random requests to ZooKeeper and to a candidate, and compare the responses byte for byte
+///
+/// java:VERSION needs the script that starts it: tests/reference/zookeeper, or the one that OXKEEPER_REFERENCE names.
+/// Exits with status 1 if something differs, and 2 if a server cannot be run.
+#[derive(Parser)]
+#[command(name = "oxkeeper-differential", args_override_self = true)]
 struct Options {
+    /// Programs to run
+    #[arg(long, default_value_t = 20)]
     programs: u64,
+    /// Steps in each program
+    #[arg(long, default_value_t = 300)]
     requests: usize,
+    /// Seed of the first program; the others count up from it
+    #[arg(long, default_value_t = 1)]
     seed: u64,
+    /// Programs to run at a time
+    #[arg(long, default_value_t = 2)]
     jobs: usize,
+    /// java:VERSION, or a command with {conf} for the path of its zoo.cfg
+    #[arg(long, default_value = "java:3.9.5")]
     reference: ServerKind,
+    /// The server under test, in the same form
+    #[arg(long, default_value = DEFAULT_CANDIDATE)]
     candidate: ServerKind,
+    /// How often a failing program may be run again to shrink it
+    #[arg(long, default_value_t = 80)]
     shrink_tries: u32,
+    /// Stop after this many failing programs
+    #[arg(long, default_value_t = 1)]
     failures: u64,
+    /// Run programs that wait for containers and TTL nodes to be deleted
+    #[arg(long)]
     reaper: bool,
+    /// Crash and restart both servers within each program, on their own files and on each other's
+    #[arg(long)]
     restarts: bool,
+    /// Check the list of intended differences instead, on both servers
+    #[arg(long)]
     departures: bool,
+    /// Also compare the shapes of the four-letter words' responses after each program
+    #[arg(long)]
     four_letter: bool,
+    /// Print every step with its response
+    #[arg(long)]
     show: bool,
 }
 
-fn parse() -> Result<Option<Options>, String> {
-    let candidate = format!("{} server {{conf}}", workspace_root().join("target/release/oxkeeper").display());
-    let mut o = Options {
-        programs: 20,
-        requests: 300,
-        seed: 1,
-        jobs: 2,
-        reference: ServerKind::parse("java:3.9.5"),
-        candidate: ServerKind::parse(&candidate),
-        shrink_tries: 80,
-        failures: 1,
-        reaper: false,
-        restarts: false,
-        departures: false,
-        four_letter: false,
-        show: false,
-    };
-    let mut args = std::env::args().skip(1);
-    while let Some(name) = args.next() {
-        let mut value = || args.next().ok_or_else(|| format!("{name} needs a value"));
-        fn number<T: std::str::FromStr>(name: &str, text: String) -> Result<T, String> {
-            text.parse().map_err(|_| format!("{name} {text}: not a number in range"))
-        }
-        match name.as_str() {
-            "--programs" => o.programs = number(&name, value()?)?,
-            "--requests" => o.requests = number(&name, value()?)?,
-            "--seed" => o.seed = number(&name, value()?)?,
-            "--jobs" => o.jobs = number(&name, value()?)?,
-            "--reference" => o.reference = ServerKind::parse(&value()?),
-            "--candidate" => o.candidate = ServerKind::parse(&value()?),
-            "--shrink-tries" => o.shrink_tries = number(&name, value()?)?,
-            "--failures" => o.failures = number(&name, value()?)?,
-            "--restarts" => o.restarts = true,
-            "--reaper" => o.reaper = true,
-            "--departures" => o.departures = true,
-            "--show" => o.show = true,
-            "--four-letter" => o.four_letter = true,
-            "--help" | "-h" => return Ok(None),
-            other => return Err(format!("unknown option {other}; --help lists them")),
-        }
-    }
-    Ok(Some(o))
-}
-
 fn main() -> ExitCode {
-    let options = match parse() {
-        Ok(Some(options)) => options,
-        Ok(None) => {
-            println!("{USAGE}");
-            return ExitCode::SUCCESS;
-        }
-        Err(message) => {
-            eprintln!("oxkeeper-differential: {message}");
-            return ExitCode::from(2);
-        }
-    };
+    let options = Options::parse();
     if options.departures { check_departures(&options) } else { play(&options) }
 }
 

@@ -2,77 +2,47 @@
 
 #![forbid(unsafe_code)]
 
+use clap::Parser;
 use oxkeeper_compat::files::{Round, RoundError};
-use oxkeeper_compat::servers::{ServerKind, reference_script, workspace_root};
+use oxkeeper_compat::servers::{DEFAULT_CANDIDATE, ServerKind, reference_script};
 use oxkeeper_compat::stories::{self, By};
 use std::process::{Command, ExitCode};
 use std::time::Instant;
 
-const USAGE: &str = "\
-oxkeeper-files: one server is killed while it writes, the other opens its files; and the other way round
-
-  --rounds N         rounds in each direction (6)
-  --seed N           decides what is written and when the kill comes (1)
-  --from N           number of the first round, to see one again (0)
-  --jobs N           rounds at a time: 1 is all there is (1)
-  --only WHICH       to-reference or to-candidate; both without it
-  --stories          instead: directories that single releases leave, opened by ZooKeeper and by the candidate
-  --story NAME       one of them
-  --reference WHAT   java:VERSION, or a command with {conf} for the path of its zoo.cfg (java:3.9.5)
-  --candidate WHAT   the same; default: target/release/oxkeeper server {conf}
-
-Prints a line for each round. The moment of the kill depends on the machine, so that a seed alone does not bring back a
-failure: its files are kept. Ends with 0 where all is well, 1 where something differs, 2 where a server can not be run.";
-
+/// Kill one server while it writes and open its files with the other, in both directions
+///
+/// Prints a line for each round. The moment of the kill depends on the machine, so a seed alone does not reproduce a
+/// failure; its files are kept. Exits with status 1 if something differs, and 2 if a server cannot be run.
+#[derive(Parser)]
+#[command(name = "oxkeeper-files", args_override_self = true)]
 struct Options {
+    /// Rounds in each direction
+    #[arg(long, default_value_t = 6)]
     rounds: u64,
+    /// Selects the writes and the moment of the kill
+    #[arg(long, default_value_t = 1)]
     seed: u64,
+    /// Number of the first round, to repeat one
+    #[arg(long, default_value_t = 0)]
     from: u64,
+    /// Rounds to run at a time
+    #[arg(long = "jobs", value_name = "JOBS", value_parser = ["1"])]
+    _jobs: Option<String>,
+    /// Run only this direction
+    #[arg(long, value_parser = ["to-reference", "to-candidate"])]
     only: Option<String>,
+    /// Instead, open directories that particular releases leave, with ZooKeeper and with the candidate
+    #[arg(long)]
     stories: bool,
+    /// Run only this one of the stories
+    #[arg(long)]
     story: Option<String>,
+    /// java:VERSION, or a command with {conf} for the path of its zoo.cfg
+    #[arg(long, default_value = "java:3.9.5")]
     reference: ServerKind,
+    /// The server under test, in the same form
+    #[arg(long, default_value = DEFAULT_CANDIDATE)]
     candidate: ServerKind,
-}
-
-fn parse() -> Result<Option<Options>, String> {
-    let candidate = format!("{} server {{conf}}", workspace_root().join("target/release/oxkeeper").display());
-    let mut o = Options {
-        rounds: 6,
-        seed: 1,
-        from: 0,
-        only: None,
-        stories: false,
-        story: None,
-        reference: ServerKind::parse("java:3.9.5"),
-        candidate: ServerKind::parse(&candidate),
-    };
-    let mut args = std::env::args().skip(1);
-    while let Some(name) = args.next() {
-        if matches!(name.as_str(), "--help" | "-h") {
-            return Ok(None);
-        }
-        if name == "--stories" {
-            o.stories = true;
-            continue;
-        }
-        let value = args.next().ok_or_else(|| format!("{name} needs a value"))?;
-        let number = || value.parse::<u64>().map_err(|_| format!("{name} {value}: not a number in range"));
-        match name.as_str() {
-            "--rounds" => o.rounds = number()?,
-            "--seed" => o.seed = number()?,
-            "--from" => o.from = number()?,
-            "--jobs" if number()? == 1 => {}
-            "--jobs" => return Err(format!("--jobs {value}: expected 1")),
-            "--only" if matches!(value.as_str(), "to-reference" | "to-candidate") => o.only = Some(value),
-            "--only" => return Err(format!("--only {value}: expected to-reference or to-candidate")),
-            "--story" => (o.stories, o.story) = (true, Some(value)),
-            "--reference" => o.reference = ServerKind::parse(&value),
-            "--candidate" => o.candidate = ServerKind::parse(&value),
-            other => return Err(format!("unknown option {other}; --help lists them")),
-        }
-    }
-    Ok(Some(o))
 }
 
 /// Prints a line for each scenario and writer. An unavailable release is reported as skipped.
@@ -111,18 +81,8 @@ fn has_release(version: &str) -> Result<(), String> {
 }
 
 fn main() -> ExitCode {
-    let o = match parse() {
-        Ok(Some(options)) => options,
-        Ok(None) => {
-            println!("{USAGE}");
-            return ExitCode::SUCCESS;
-        }
-        Err(message) => {
-            eprintln!("oxkeeper-files: {message}");
-            return ExitCode::from(2);
-        }
-    };
-    if o.stories {
+    let o = Options::parse();
+    if o.stories || o.story.is_some() {
         return run_scenarios(&o);
     }
     let directions = [("to-reference", &o.candidate, &o.reference), ("to-candidate", &o.reference, &o.candidate)];

@@ -2,26 +2,25 @@
 
 #![forbid(unsafe_code)]
 
+use clap::Parser;
 use oxkeeper_compat::golden::{Target, capture};
 use oxkeeper_compat::servers::workspace_root;
 use std::process::ExitCode;
 
-const USAGE: &str = "\
-oxkeeper-golden [VERSION ...]: captures records, transaction logs and snapshots of ZooKeeper (3.9.5 unless named)
-
-Writes crates/oxkeeper-proto/tests/golden/VERSION and crates/oxkeeper-storage/tests/golden/VERSION anew. Needs a JDK and
-the script that starts ZooKeeper: tests/reference/zookeeper, or the one that OXKEEPER_REFERENCE names.";
+/// Capture ZooKeeper's records, transaction logs and snapshots
+///
+/// Rewrites tests/golden/VERSION in crates/oxkeeper-proto and crates/oxkeeper-storage. Needs a JDK and the script that
+/// starts ZooKeeper: tests/reference/zookeeper, or the one that OXKEEPER_REFERENCE names.
+#[derive(Parser)]
+#[command(name = "oxkeeper-golden")]
+struct Options {
+    /// ZooKeeper releases
+    #[arg(default_value = "3.9.5")]
+    versions: Vec<String>,
+}
 
 fn main() -> ExitCode {
-    let mut versions: Vec<String> = std::env::args().skip(1).collect();
-    if versions.iter().any(|arg| arg.starts_with('-')) {
-        println!("{USAGE}");
-        return ExitCode::from(2);
-    }
-    if versions.is_empty() {
-        versions.push("3.9.5".to_string());
-    }
-    for version in versions {
+    for version in Options::parse().versions {
         let golden = |name: &str| workspace_root().join("crates").join(name).join("tests/golden").join(&version);
         let target = Target { records: golden("oxkeeper-proto"), storage: golden("oxkeeper-storage") };
         if let Err(message) = capture(&version, &target) {
