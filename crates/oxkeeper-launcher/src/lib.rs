@@ -99,6 +99,11 @@ pub fn eventually(what: &str, mut check: impl FnMut() -> bool) {
     poll(what, || Ok(check().then_some(()))).unwrap();
 }
 
+/// Reports to `./test` that the calling test cannot run here. The harness would capture `eprintln!`.
+pub fn skip(reason: &str) {
+    io::stderr().write_all(format!("\nskip rust: {reason}\n").as_bytes()).unwrap();
+}
+
 /// The response to a four-letter word on a loopback port; empty if the server is unreachable.
 pub fn ask(port: u16, word: &str) -> String {
     let mut text = String::new();

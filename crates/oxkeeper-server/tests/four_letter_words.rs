@@ -82,10 +82,10 @@ fn hash_lists_digests_with_their_zxids() {
 }
 
 #[test]
+#[ignore = "needs IPv6"]
 fn addresses_are_in_javas_form() {
     let Ok(_) = std::net::TcpListener::bind("[::1]:0") else {
-        std::io::Write::write_all(&mut std::io::stderr(), b"\nskip rust: IPv6: this machine has none\n").unwrap();
-        return;
+        return oxkeeper_launcher::skip("IPv6: this machine has none");
     };
     let mut server = TestServer::start("clientPortAddress=::1");
     let address = std::net::SocketAddr::from(([0, 0, 0, 0, 0, 0, 0, 1], server.address.port()));

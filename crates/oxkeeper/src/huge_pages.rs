@@ -196,6 +196,7 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "needs transparent huge pages"]
     fn memory_in_use_goes_to_huge_pages_with_its_content() {
         let Some(mut heap) = Heap::open() else { return skip("the kernel has disabled them") };
         let words: Vec<u64> = (0..4u64 << 20).collect();
@@ -216,6 +217,7 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "needs transparent huge pages"]
     fn small_processes_and_those_that_do_not_grow_are_left_alone() {
         let Some(mut heap) = Heap::open() else { return skip("the kernel has disabled them") };
         assert!(heap.resident().unwrap() > 0, "this process has a size");

@@ -182,10 +182,10 @@ fn a_hanging_address_does_not_delay_the_connection_to_the_leader() {
 }
 
 #[test]
+#[ignore = "needs IPv6"]
 fn clients_are_served_at_an_ipv6_address_with_a_scope() {
     if !std::fs::read_to_string("/proc/net/if_inet6").is_ok_and(|text| text.contains("00000001 01")) {
-        std::io::Write::write_all(&mut std::io::stderr(), b"\nskip rust: IPv6: this machine has none\n").unwrap();
-        return;
+        return oxkeeper_launcher::skip("IPv6: this machine has none");
     }
     let mut trio = Trio::new("scope", |_, text, _| {
         text.replace("clientPortAddress=127.0.0.1\n", "") + "clientPortAddress=::1%lo\n"

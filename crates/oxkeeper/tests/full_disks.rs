@@ -1,6 +1,6 @@
 //! Servers and `cleanup` on small tmpfs volumes. Each test runs itself again in a private mount namespace.
 
-use crate::processes::{Scratch, Single, Trio, ask, eventually, free_ports, server, tree};
+use crate::processes::{Scratch, Single, Trio, ask, eventually, free_ports, server, skip, tree};
 use oxkeeper_client::blocking::Client;
 use oxkeeper_client::{ClientError, CreateMode, ErrorCode};
 use oxkeeper_proto::client::{DeleteRequest, MultiOp, SetDataRequest};
@@ -27,11 +27,11 @@ fn with_own_mounts(test: fn()) {
     };
     let works = |flags: &&str| unshare(flags).arg("true").output().is_ok_and(|output| output.status.success());
     let Some(flags) = ["-m", "-rm"].into_iter().find(works) else {
-        return drop(writeln!(std::io::stderr(), "\nskip rust: {name}: needs a mount namespace"));
+        return skip(&format!("{name}: needs a mount namespace"));
     };
     let scratch = Scratch::new("mounts");
     let mut command = unshare(flags);
-    command.arg(std::env::current_exe().unwrap()).args(["--exact", &name]);
+    command.arg(std::env::current_exe().unwrap()).args(["--ignored", "--exact", &name]);
     let output = command.env(IN_NAMESPACE, "1").env("TMPDIR", &scratch.0).output().unwrap();
     let text = String::from_utf8_lossy(&output.stdout);
     assert!(output.status.success() && text.contains("1 passed"), "{text}");
@@ -108,6 +108,7 @@ fn trio(lines: &str) -> (Trio, [usize; 3]) {
 }
 
 #[test]
+#[ignore = "needs a mount namespace"]
 fn a_full_server_refuses_growth_serves_the_rest_and_resumes_after_cleanup() {
     with_own_mounts(|| {
         let (scratch, port) = (Scratch::new("full"), free_ports(1)[0]);
@@ -145,6 +146,7 @@ fn a_full_server_refuses_growth_serves_the_rest_and_resumes_after_cleanup() {
 }
 
 #[test]
+#[ignore = "needs a mount namespace"]
 fn autopurge_frees_one_volume_or_two_in_time() {
     with_own_mounts(|| {
         for has_log_volume in [false, true] {
@@ -165,6 +167,7 @@ fn autopurge_frees_one_volume_or_two_in_time() {
 }
 
 #[test]
+#[ignore = "needs a mount namespace"]
 fn a_full_snapshot_volume_stops_growth_too() {
     with_own_mounts(|| {
         let scratch = Scratch::new("snapshots");
@@ -203,6 +206,7 @@ fn stopped_on_a_full_disk(scratch: &Scratch, lines: &str) -> (PathBuf, PathBuf, 
 }
 
 #[test]
+#[ignore = "needs a mount namespace"]
 fn cleanup_frees_a_disk_without_a_free_byte_while_a_start_waits() {
     with_own_mounts(|| {
         let scratch = Scratch::new("cleanup");
@@ -227,6 +231,7 @@ fn cleanup_frees_a_disk_without_a_free_byte_while_a_start_waits() {
 }
 
 #[test]
+#[ignore = "needs a mount namespace"]
 fn cleanup_removes_the_partial_snapshots_that_a_full_disk_leaves() {
     with_own_mounts(|| {
         let scratch = Scratch::new("partial");
@@ -241,6 +246,7 @@ fn cleanup_removes_the_partial_snapshots_that_a_full_disk_leaves() {
 }
 
 #[test]
+#[ignore = "needs a mount namespace"]
 fn cleanup_frees_a_stopped_member_that_then_rejoins_intact() {
     with_own_mounts(|| {
         let (mut trio, [leader, full, _]) = trio("");
@@ -263,6 +269,7 @@ fn cleanup_frees_a_stopped_member_that_then_rejoins_intact() {
 }
 
 #[test]
+#[ignore = "needs a mount namespace"]
 fn cleanup_completes_an_interrupted_run() {
     with_own_mounts(|| {
         let scratch = Scratch::new("interrupted");
@@ -279,6 +286,7 @@ fn cleanup_completes_an_interrupted_run() {
 }
 
 #[test]
+#[ignore = "needs a mount namespace"]
 fn with_autopurge_a_start_frees_a_full_disk() {
     with_own_mounts(|| {
         let scratch = Scratch::new("start");
@@ -288,6 +296,7 @@ fn with_autopurge_a_start_frees_a_full_disk() {
 }
 
 #[test]
+#[ignore = "needs a mount namespace"]
 fn cleanup_keeps_and_names_what_it_must_not_delete() {
     with_own_mounts(|| {
         let scratch = Scratch::new("kept");
@@ -306,6 +315,7 @@ fn cleanup_keeps_and_names_what_it_must_not_delete() {
 }
 
 #[test]
+#[ignore = "needs a mount namespace"]
 fn one_full_member_stops_no_writes() {
     with_own_mounts(|| {
         let (trio, [full, ..]) = trio("autopurge.purgeInterval=24\n");
@@ -334,6 +344,7 @@ fn one_full_member_stops_no_writes() {
 }
 
 #[test]
+#[ignore = "needs a mount namespace"]
 fn a_full_majority_makes_every_member_refuse_growth() {
     with_own_mounts(|| {
         let (trio, ids) = trio("");
@@ -354,6 +365,7 @@ fn a_full_majority_makes_every_member_refuse_growth() {
 }
 
 #[test]
+#[ignore = "needs a mount namespace"]
 fn a_volume_without_inodes_is_full_and_its_log_still_rolls() {
     with_own_mounts(|| {
         let scratch = Scratch::new("inodes");
@@ -372,6 +384,7 @@ fn a_volume_without_inodes_is_full_and_its_log_still_rolls() {
 }
 
 #[test]
+#[ignore = "needs a mount namespace"]
 fn little_data_needs_little_of_a_large_shared_volume() {
     with_own_mounts(|| {
         let scratch = Scratch::new("shared");

@@ -15,6 +15,7 @@ fn with_hosts(dir: &Path) -> Command {
 }
 
 #[test]
+#[ignore = "needs a mount namespace"]
 fn a_running_server_finds_a_peer_whose_address_has_changed() {
     let trio = Trio::new("peer-dns", |_, text, _| text.replace("server.2=127.0.0.1", "server.2=moving.test"));
     fs::write(trio.dir().join("nsswitch.conf"), "hosts: files\n").unwrap();
@@ -22,7 +23,7 @@ fn a_running_server_finds_a_peer_whose_address_has_changed() {
     point_to("127.0.0.2");
     let probe = with_hosts(trio.dir()).arg("true").output();
     if !probe.as_ref().is_ok_and(|output| output.status.success()) {
-        return println!("not tried: no private mounts here: {probe:?}");
+        return skip(&format!("user namespaces: {probe:?}"));
     }
     let start = |id| {
         let mut command = with_hosts(trio.dir());

@@ -82,6 +82,7 @@ fn with_read_only(dir: &Path, config: &Path) -> Command {
 }
 
 #[test]
+#[ignore = "needs a mount namespace"]
 fn a_read_only_data_directory_exits_with_3() {
     let scratch = Scratch::new("read-only-dir");
     let config = scratch.config("");
@@ -89,7 +90,7 @@ fn a_read_only_data_directory_exits_with_3() {
     std::fs::create_dir_all(&data).unwrap();
     let (status, said) = end(with_read_only(&data, &config));
     if said.lines().any(|line| line.starts_with("unshare: ") || line.starts_with("mount: ")) {
-        return println!("not tried: no private mounts here: {said}");
+        return skip(&format!("user namespaces: {said}"));
     }
     assert_eq!(status.code(), Some(3), "{said}");
     assert!(said.contains(data.to_str().unwrap()), "{said}");

@@ -13,6 +13,7 @@ fn kdc(arguments: &[&str]) -> bool {
 
 /// The library reads `KRB5_CONFIG`, so the scenario runs in a child process that has it set.
 #[test]
+#[ignore = "needs a KDC"]
 fn with_a_real_kdc() {
     if let Ok(dir) = std::env::var("OXKEEPER_TEST_KDC") {
         return scenario(&dir);
@@ -33,7 +34,7 @@ fn with_a_real_kdc() {
         "brief=brief",
         "capitals=zookeeper/ZK1",
     ]) && Command::new(std::env::current_exe().unwrap())
-        .arg("with_a_real_kdc")
+        .args(["--ignored", "with_a_real_kdc"])
         .env("OXKEEPER_TEST_KDC", &dir)
         .env_remove("KRB5_KTNAME")
         .env("KRB5_CONFIG", format!("{dir}/krb5.conf"))

@@ -120,6 +120,7 @@ fn expect(name: &str, expected: &str, revoked_by_crl: Option<&[u64]>, respond: i
 }
 
 #[test]
+#[ignore = "needs openssl"]
 fn only_a_good_and_current_response_for_the_certificate_clears_it() {
     let expect = |expected, respond: fn(&Responder) -> Vec<u8>| expect("status", expected, None, respond);
     expect("ok", |r| r.openssl(GOOD, ""));
@@ -140,6 +141,7 @@ fn only_a_good_and_current_response_for_the_certificate_clears_it() {
 }
 
 #[test]
+#[ignore = "needs openssl"]
 fn only_the_ca_or_its_delegate_may_sign() {
     use ExtendedKeyUsagePurpose::{Any, OcspSigning};
     let expect = |expected, respond: fn(&Responder) -> Vec<u8>| expect("signer", expected, None, respond);
@@ -153,6 +155,7 @@ fn only_the_ca_or_its_delegate_may_sign() {
 }
 
 #[test]
+#[ignore = "needs openssl"]
 fn crls_are_the_fallback_and_any_revocation_wins() {
     expect("crl", "ok", Some(&[]), |r| r.openssl("", ""));
     expect("crl", "is revoked according to http://", Some(&[]), |r| r.openssl(REVOKED, ""));
@@ -160,6 +163,7 @@ fn crls_are_the_fallback_and_any_revocation_wins() {
 }
 
 #[test]
+#[ignore = "needs openssl"]
 fn a_responder_that_is_down_means_rejection_unless_a_crl_clears() {
     let Some(responder) = Responder::new("down") else { return };
     let (without, with, client) = (responder.server(None), responder.server(Some(&[])), responder.params("ocsp"));
@@ -169,6 +173,7 @@ fn a_responder_that_is_down_means_rejection_unless_a_crl_clears() {
 }
 
 #[test]
+#[ignore = "needs openssl"]
 fn the_end_of_an_outage_is_noticed_without_a_handshake() {
     let Some(r) = Responder::new("outage") else { return };
     let server = r.server(Some(&[]));
@@ -192,6 +197,7 @@ fn the_end_of_an_outage_is_noticed_without_a_handshake() {
 }
 
 #[test]
+#[ignore = "needs openssl"]
 fn a_refresh_finds_a_revocation_and_a_replay_does_not_undo_it() {
     let Some(r) = Responder::new("refresh") else { return };
     let server = r.server(None);
@@ -226,6 +232,7 @@ fn a_refresh_finds_a_revocation_and_a_replay_does_not_undo_it() {
 }
 
 #[test]
+#[ignore = "needs openssl"]
 fn a_tool_waits_for_the_response_and_a_server_preloads_its_own() {
     for (index, is_accepted) in [(GOOD, true), (REVOKED, false)] {
         let Some(r) = Responder::new("waiting") else { return };

@@ -13,7 +13,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::time::Duration;
 
-pub use oxkeeper_launcher::{Proxy, Random, ask, eventually};
+pub use oxkeeper_launcher::{Proxy, Random, ask, eventually, skip};
 
 pub const TIMEOUT: Duration = launcher::TIMEOUT;
 
