@@ -28,20 +28,25 @@ fn between() -> Between {
 
 /// `greeting_timeout` also limits the wait for a response.
 fn between_with(greeting_timeout: Duration) -> Between {
-    let listen = || TcpListener::bind("127.0.0.1:0").unwrap();
+    between_with_timeouts(greeting_timeout, CONNECT_TIMEOUT)
+}
+
+fn between_with_timeouts(greeting_timeout: Duration, connect_timeout: Duration) -> Between {
+    // Reserved ports, because some tests close a listener and open it again.
+    let listen = || TcpListener::bind(("127.0.0.1", free_port())).unwrap();
     let (one, three) = (listen(), listen());
     let (one_port, three_port) = (one.local_addr().unwrap().port(), three.local_addr().unwrap().port());
     let port = free_port();
     let members = [(1, address(1, one_port)), (2, address(free_port(), port)), (3, address(3, three_port))];
     let mut options = options(2, &members);
     options.greeting_timeout = greeting_timeout;
-    options.election_connect_timeout = CONNECT_TIMEOUT;
+    options.election_connect_timeout = connect_timeout;
     Between { member: Member::start(options), port, one, three, one_port, three_port }
 }
 
 /// Server 1 was connected and has stopped. Also returns its closed election port.
-fn without_one() -> (Between, u16) {
-    let mut t = between();
+fn without_one(connect_timeout: Duration) -> (Between, u16) {
+    let mut t = between_with_timeouts(TIMEOUT, connect_timeout);
     notify(&mut t.member, 1, 0);
     drop(accept(&t.one));
     t.member.wait_link(1, true);
@@ -163,11 +168,10 @@ fn debug(event: &oxkeeper_server::shared::core_queue::CoreEvent) -> String {
 
 #[test]
 fn a_refused_dial_is_reported_at_once_and_tried_again_while_a_message_waits() {
-    let (mut t, port) = without_one();
-    let start = Instant::now();
+    // The test gives up long before this timeout, so only the refusal can cause the report.
+    let (mut t, port) = without_one(10 * TIMEOUT);
     notify(&mut t.member, 1, 1);
     t.member.wait_link(1, false);
-    assert!(start.elapsed() < Duration::from_secs(5), "not only after a timeout: {:?}", start.elapsed());
     let one = TcpListener::bind(("127.0.0.1", port)).unwrap();
     let mut socket = accept(&one);
     assert_eq!(read_greeting(&mut socket).0, 2);
@@ -177,7 +181,7 @@ fn a_refused_dial_is_reported_at_once_and_tried_again_while_a_message_waits() {
 
 #[test]
 fn hanging_dial_times_out_without_blocking_other_peers() {
-    let (mut t, port) = without_one();
+    let (mut t, port) = without_one(CONNECT_TIMEOUT);
     let (one, fillers) = full_port(port);
     let start = Instant::now();
     notify(&mut t.member, 1, 1);

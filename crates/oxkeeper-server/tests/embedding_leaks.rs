@@ -49,7 +49,7 @@ fn check_cycles(name: &str, threads: usize, cycles: usize, cycle: impl Fn(usize)
     (1..=cycles).for_each(&cycle);
     // The kernel lists a thread for a moment after it was joined.
     let start = Instant::now();
-    while counts() != before && start.elapsed() < Duration::from_secs(20) {
+    while counts() != before && start.elapsed() < oxkeeper_launcher::TIMEOUT {
         std::thread::sleep(Duration::from_millis(1));
     }
     assert_eq!(counts(), before, "{name}: threads and descriptors");

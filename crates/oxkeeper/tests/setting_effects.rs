@@ -85,6 +85,7 @@ fn retries_of_the_leader_connection_wait_for_the_configured_delay() {
     let began = Instant::now();
     [1, 3].into_iter().for_each(|id| trio.start_again(id));
     eventually("a retry", || trio.log(1).contains("try 2 of 5"));
+    // Only a lower bound, which a slow machine cannot break.
     assert!(began.elapsed() >= Duration::from_secs(2));
 }
 
@@ -101,7 +102,12 @@ fn an_observer_waits_before_it_reconnects() {
     trio.kill(leader);
     trio.start_again(leader);
     eventually("the observer finds the new leader", || elections(&trio) > 1);
-    std::thread::sleep(Duration::from_secs(1));
+
+    // These writes take many more round trips than an observer needs to join.
+    let client = trio.client(trio.wait_for_leader(2).0);
+    for _ in 0..200 {
+        client.set("/", b"", -1).unwrap();
+    }
     assert_eq!(trio.mode(3), None);
 }
 

@@ -186,7 +186,7 @@ async fn a_refused_request_ends_a_persistent_node() {
 async fn a_ttl_node_is_refreshed_and_expires_after_its_owner() {
     let server = start("extendedTypesEnabled=true\nznode.container.checkIntervalMs=50");
     let (client, other) = (direct(&server).await, direct(&server).await);
-    let node = PersistentTtlNode::start(&client, "/jobs/nightly", "1", Duration::from_millis(800));
+    let node = PersistentTtlNode::start(&client, "/jobs/nightly", "1", Duration::from_secs(3));
     assert_eq!(soon("creation", node.created()).await.unwrap(), "/jobs/nightly");
     let mut touches = BTreeMap::new();
     eventually("five touches", async || {

@@ -7,12 +7,12 @@ use oxkeeper_recipes::core::{Answer, Ask, Input, Machine, Rule, Step, Turn, prot
 use oxkeeper_recipes::{
     Barrier, CacheState, DoubleBarrier, LeaderElection, Lock, NodeCache, NodeState, PersistentNode, Queue,
 };
-use std::time::{Duration, Instant};
+use std::time::Duration;
 use tokio::task::yield_now;
 
 /// A client with a short session, connected through a proxy.
 async fn through(proxy: &Proxy) -> Client {
-    let builder = Client::builder().session_timeout(Duration::from_secs(1)).request_timeout(TIMEOUT);
+    let builder = Client::builder().session_timeout(Duration::from_secs(4)).request_timeout(TIMEOUT);
     builder.connect_timeout(TIMEOUT).connect(&proxy.address()).await.unwrap()
 }
 
@@ -128,9 +128,10 @@ async fn an_abandoned_attempt_does_not_affect_the_next() {
 /// CURATOR-980: everything that depends on the session reports a lost connection before the session can expire.
 #[tokio::test]
 async fn suspended_is_not_ignored() {
-    let server = start("tickTime=200");
+    // The session outlasts every wait, so only the lost connection can end them.
+    let server = start("minSessionTimeout=600000\nmaxSessionTimeout=600000");
     let (proxy, other) = (Proxy::to(port(&server)), direct(&server).await);
-    let client = through(&proxy).await;
+    let client = connect(&proxy.address()).await;
     other.create("/config", "1", CreateMode::Persistent).await.unwrap();
     Queue::new(&other, "/jobs").put(["job"]).await.unwrap();
     let lock = Lock::new(&client, "/lock").acquire().await.unwrap();
@@ -144,10 +145,9 @@ async fn suspended_is_not_ignored() {
     assert!(member.is_held());
     let ephemeral = lock.node().to_string();
     proxy.cut();
-    let cut = Instant::now();
     tokio::join!(soon("loss", lock.lost()), soon("loss", leading.lost()));
     assert!(!lock.is_held() && !leading.is_held() && !lease.is_held() && !member.is_held());
-    assert!(cut.elapsed() < Duration::from_secs(1) || other.exists(&ephemeral).await.unwrap().is_none());
+    assert!(other.exists(&ephemeral).await.unwrap().is_some(), "the session has expired first");
     eventually("doubt", async || cache.state() == CacheState::MayBeStale && kept.state() == NodeState::MayBeGone).await;
     proxy.restore();
 }

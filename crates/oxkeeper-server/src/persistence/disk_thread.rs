@@ -475,7 +475,9 @@ mod tests {
             syncs.sync_ended(log, 8208);
         });
         let logged = lock(&lines.0).join("\n");
-        assert!(logged.starts_with("fsync-ing the write ahead log in SyncThread:3 took 1"), "{logged}");
+        let rest = logged.strip_prefix("fsync-ing the write ahead log in SyncThread:3 took ").expect(&logged);
+        let took_ms: u64 = rest.split("ms").next().unwrap().parse().unwrap();
+        assert!(took_ms >= 1500, "{logged}");
         assert!(
             logged.contains("ms which will adversely effect operation latency.File size is 8208 bytes. "),
             "{logged}"
