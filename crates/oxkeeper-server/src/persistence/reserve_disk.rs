@@ -60,14 +60,14 @@ impl ReserveDisk {
             if writer == Writer::Snapshots || state.is_stopped() {
                 return Err(error);
             }
-            stalled.get_or_insert_with(|| {
+            if stalled.is_none() {
+                stalled = Some(state.stalled());
                 tracing::error!(
                     "cannot write {}: {error}, and the reserve is used up. This server acknowledges nothing until there \
                      is space. Run `oxkeeper cleanup`, remove other files or grow the volume",
                     path.display()
                 );
-                state.stalled()
-            });
+            }
             thread::sleep(RETRY_INTERVAL);
         }
     }

@@ -93,11 +93,14 @@ fn conclude(request: Request, disk: &dyn Disk, dirs: &Dirs, decide: impl FnOnce(
         Ok(false) => return,
         Err(error) => Err(error.to_string()),
     };
+
+    // Stored first, so that the outcome is on disk when the log announces it.
+    let reported = request.report(disk, dirs, &outcome);
     match &outcome {
         Ok(done) => tracing::warn!("applied `resolve {}`: {done}", request.decision),
         Err(why) => tracing::warn!("did not apply `resolve {}`: {why}", request.decision),
     }
-    if let Err(error) = request.report(disk, dirs, &outcome) {
+    if let Err(error) = reported {
         tracing::warn!("cannot report the outcome to `oxkeeper resolve`: {error}");
     }
 }

@@ -198,12 +198,7 @@ impl Monitor {
         // Hysteresis: resuming needs more free space than stopping, so that the state does not flap.
         let is_short = |volume: &Volume| volume.room() <= if self.is_full { volume.margin / 2 } else { 0 };
         let short = volumes.into_iter().find(|(.., volume)| is_short(volume));
-        match short {
-            Some((_, dir, volume)) if !self.is_full => log_full(dir, volume),
-            None if self.is_full => tracing::info!("the disk has space again"),
-            _ => {}
-        }
-        self.is_full = short.is_some();
+        let was_short = std::mem::replace(&mut self.is_full, short.is_some());
         // The replica's budget only catches bursts. With some slack, a measurement usually stops the writes first.
         let room = if self.is_full { 0 } else { log.room() + log.margin / 4 };
         // A purge cannot free the newest log, so it stays within a margin even while an unseen quota seems far away.
@@ -212,6 +207,13 @@ impl Monitor {
             self.roll = (used.map_or(log.space, |used| log.space.for_data(used)).margin(), written);
         }
         state.publish(written, room, log.margin / 8, self.roll.0.min(log.space.margin()));
+
+        // After publishing, so that the state is in effect when the log announces it.
+        match short {
+            Some((_, dir, volume)) if !was_short => log_full(dir, volume),
+            None if was_short => tracing::info!("the disk has space again"),
+            _ => {}
+        }
         was_full != state.is_full()
     }
 

@@ -171,8 +171,8 @@ impl Source {
     fn reload(&self, previous: &mut Previous) -> Duration {
         let error = self.refresh(previous).err().filter(|_| !self.cancellation.is_cancelled());
         if let Some(error) = error.as_ref().filter(|_| error != previous.error) {
-            tracing::warn!("cannot load the CRL {}: {error}; keeping any previous one", self.location);
             self.publish(Err(error.clone()));
+            tracing::warn!("cannot load the CRL {}: {error}; keeping any previous one", self.location);
         }
         previous.error = error;
         match self.location {
