@@ -33,7 +33,8 @@ fn with_own_mounts(test: fn()) {
     let mut command = unshare(flags);
     command.arg(std::env::current_exe().unwrap()).args(["--ignored", "--exact", &name]);
     let output = command.env(IN_NAMESPACE, "1").env("TMPDIR", &scratch.0).output().unwrap();
-    let text = String::from_utf8_lossy(&output.stdout);
+    // Indented, so that `./test` does not count the child's result as another one.
+    let text = String::from_utf8_lossy(&output.stdout).replace('\n', "\n    ");
     assert!(output.status.success() && text.contains("1 passed"), "{text}");
 }
 

@@ -2,7 +2,7 @@
 
 use super::*;
 use std::path::Path;
-use std::process::Command;
+use std::process::{Command, Stdio};
 
 const SERVER: &str = "zookeeper/localhost";
 
@@ -34,7 +34,9 @@ fn with_a_real_kdc() {
         "brief=brief",
         "capitals=zookeeper/ZK1",
     ]) && Command::new(std::env::current_exe().unwrap())
-        .args(["--ignored", "with_a_real_kdc"])
+        .args(["--ignored", "--nocapture", "with_a_real_kdc"])
+        // Keeps `./test` from counting the child's result as another one. A panic goes to stderr.
+        .stdout(Stdio::null())
         .env("OXKEEPER_TEST_KDC", &dir)
         .env_remove("KRB5_KTNAME")
         .env("KRB5_CONFIG", format!("{dir}/krb5.conf"))
