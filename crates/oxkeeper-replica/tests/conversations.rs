@@ -2,6 +2,8 @@
 //! `CONVERSATION_SEED` selects one, and `CONVERSATION_SEEDS` sets their number. The fuzz target `conversations` runs
 //! the same code.
 
+use crate::conversation;
+
 fn script(seed: u64) -> Vec<u8> {
     let mut state = seed;
     let mut next = || oxkeeper_types::history::split_mix(&mut state);

@@ -15,7 +15,7 @@ mod resumption;
 #[path = "ensemble/transfer.rs"]
 mod transfer;
 
-use crate::cluster::{Cluster, Got};
+use crate::cluster::{self, Cluster, Got};
 use bytes::Bytes;
 use oxkeeper_proto::client::{CreateRequest, PathWatchRequest, SetDataRequest};
 use oxkeeper_proto::extension::message::is_transfer_packet;

@@ -2,7 +2,8 @@
 
 use crate::common::tls::{client, port_lines, relayed, store_lines};
 use crate::common::{
-    Client, TIMEOUT, TestServer, connect_request, create, eventually, get, is_closed, request, three_members,
+    Client, TIMEOUT, TestServer, connect_request, create, eventually, get, is_closed, read_frame, request,
+    three_members,
 };
 use oxkeeper_storage::fault_disk::FaultDisk;
 use std::io::{Read, Write};

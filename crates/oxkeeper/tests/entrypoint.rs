@@ -144,16 +144,6 @@ fn the_scripts_of_bitnami_start_a_server_and_find_it_healthy() {
     assert!(text(&refused).contains("ALLOW_ANONYMOUS_LOGIN"), "{}", text(&refused));
 }
 
-/// A container's server, killed on drop.
-struct Container(Child);
-
-impl Drop for Container {
-    fn drop(&mut self) {
-        // It may have exited already.
-        let _ = self.0.kill().and_then(|()| self.0.wait());
-    }
-}
-
 fn shared_dir(path: &Path) -> &str {
     std::fs::create_dir_all(path).unwrap();
     std::fs::set_permissions(path, std::fs::Permissions::from_mode(0o777)).unwrap();
@@ -185,7 +175,7 @@ fn bitnami_variables_secure_an_ensemble() {
             ("ZOO_QUORUM_LEARNER_USER", "peer"),
             ("ZOO_QUORUM_LEARNER_PASSWORD", "hunter2"),
         ];
-        Container(start(&root.0, "entrypoint.sh", &variables, &["/run.sh"]))
+        start(&root.0, "entrypoint.sh", &variables, &["/run.sh"])
     }));
     let root = &roots[0].1.0;
     eventually("the ACLs are set", || read(root, "log").contains("restricted /zookeeper/quota"));
@@ -209,7 +199,7 @@ fn official_variables_enable_sasl() {
     std::fs::write(conf.join("jaas.conf"), crate::login::JAAS).unwrap();
     let servers = format!("server.1=localhost:2888:3888;127.0.0.1:{}", free_ports(1)[0]);
     let variables = [("JVMFLAGS", &*flags), ("ZOO_SERVERS", &servers), ("ZOO_CFG_EXTRA", crate::login::PROVIDER)];
-    let _container = Container(start(&scratch.0, "docker-entrypoint.sh", &variables, &[]));
+    let _container = start(&scratch.0, "docker-entrypoint.sh", &variables, &[]);
     let mut probe = called_as("oxkeeper", &variables, &["healthcheck", "--login"]);
     eventually("the login works", || probe.env("ZOOCFGDIR", &conf).output().unwrap().status.success());
 }
