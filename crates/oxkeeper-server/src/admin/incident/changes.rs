@@ -9,11 +9,12 @@ use super::{Error, ErrorKind, Notes, Result, Service};
 use crate::shared::incidents::Caller;
 use crate::util::lock::lock;
 use crate::util::random;
-use oxkeeper_incident::changes::{self, Access, Files, LIMIT_DEFAULT, LIMIT_MAX, Progress, Request};
+use oxkeeper_incident::changes::{self, Access, Changes, Files, LIMIT_DEFAULT, LIMIT_MAX, Progress, Request};
 use oxkeeper_incident::records::{ClientRecord, Clients};
 use oxkeeper_incident::time::{Since, time_text};
 use oxkeeper_machine::sync::atomic::AtomicU64;
 use oxkeeper_machine::sync::atomic::Ordering::{Acquire, Relaxed};
+use oxkeeper_machine::sync::mpsc::channel;
 use oxkeeper_machine::sync::{Arc, Condvar, Mutex, PoisonError};
 use oxkeeper_machine::time::{Duration, Instant};
 use oxkeeper_replica::{Options, auth};
@@ -77,9 +78,10 @@ impl Service {
         let request = Request { path, is_recursive, since, limit };
         // A thread at the lowest priority must not hold the tree's lock.
         let exists = self.state().tree.contains(&request.path);
-        self.start_scan(caller, parameters, notes, move |service, files, reader| {
-            service.scan_changes(files, &request, exists, reader)
-        })
+        let scanned = request.clone();
+        let read = move |files: &Files, reader: &Reader| changes::changes(files, &scanned, reader).map_err(unavailable);
+        let respond = move |service: &Service, found| service.describe_changes(found, &request, exists);
+        self.start_scan(caller, parameters, notes, read, respond)
     }
 
     pub(super) fn export_before(&self, caller: &Caller, parameters: &mut Parameters, notes: &mut Notes) -> Result {
@@ -92,7 +94,7 @@ impl Service {
         // Each export leaves half of the memory to the next.
         let room = (self.reporter.core.memory.buffers_max() / EXPORT_COPIES) >> lock(&self.scans.0).len();
         let bytes_max = room.clamp(1 << 20, EXPORT_BYTES_MAX as u64) as usize;
-        self.start_scan(caller, parameters, notes, move |_, files, reader| {
+        let read = move |files: &Files, reader: &Reader| {
             let export = changes::export(files, &request, before, reader, bytes_max);
             let export = export.map_err(|why| Error(ErrorKind::NotFound, why))?;
             let notes = Notes { texts: export.notes, is_partial: export.is_partial };
@@ -100,11 +102,11 @@ impl Service {
             let mut fields = json!({ "rows": [] });
             fields["export"] = String::from_utf8(export.document).expect("JSON is UTF-8").into();
             Ok((fields, notes))
-        })
+        };
+        self.start_scan(caller, parameters, notes, read, |_, response| response)
     }
 
-    fn scan_changes(&self, files: &Files, request: &Request, exists: bool, reader: &Reader) -> Result<(Value, Notes)> {
-        let mut found = changes::changes(files, request, reader).map_err(unavailable)?;
+    fn describe_changes(&self, mut found: Changes, request: &Request, exists: bool) -> (Value, Notes) {
         let mut notes = Notes { texts: std::mem::take(&mut found.notes), is_partial: found.is_partial };
         if found.is_empty {
             let (path, below) = (&request.path, if request.is_recursive { " or below it" } else { "" });
@@ -130,15 +132,17 @@ impl Service {
                 });
             clients.extend(records.into_values().flatten());
         }
-        Ok((found.into_json(&clients), notes))
+        (found.into_json(&clients), notes)
     }
 
-    fn start_scan(
+    /// Only `read` runs at the lowest priority. `respond` may query other members, and would miss their deadline there.
+    fn start_scan<T: Send + 'static>(
         &self,
         caller: &Caller,
         parameters: &mut Parameters,
         notes: &mut Notes,
-        work: impl FnOnce(&Service, &Files, &Reader) -> Result<(Value, Notes)> + Send + 'static,
+        read: impl FnOnce(&Files, &Reader) -> Result<T> + Send + 'static,
+        respond: impl FnOnce(&Service, T) -> (Value, Notes) + Send + 'static,
     ) -> Result {
         parameters.finish()?;
         if !self.storage.files.keeps_log {
@@ -166,15 +170,35 @@ impl Service {
         drop(scans);
         let (service, committed) = (self.this.upgrade().expect("it is in use"), self.state().tree.last_processed());
         let run = move || {
-            lower_priority();
-            let reader = Reader(&service.server().options, &scan.ids);
-            let result = service.open_files(&scan, committed).and_then(|files| work(&service, &files, &reader));
+            let result =
+                service.read_at_low_priority(scan.clone(), committed, read).map(|found| respond(&service, found));
             *lock(&scan.result) = Some(result);
             scan.finished.notify_all();
         };
         let started = self.reporter.core.supervisor.spawn("scan", run);
         started.map_err(|error| unavailable(format!("cannot start a thread for the scan: {error}")))?;
         self.poll_scan(caller, &id, parameters, notes)
+    }
+
+    /// Runs `read` on another thread and waits for it, because a thread cannot raise its priority again.
+    fn read_at_low_priority<T: Send + 'static>(
+        &self,
+        scan: Arc<Scan>,
+        committed: Zxid,
+        read: impl FnOnce(&Files, &Reader) -> Result<T> + Send + 'static,
+    ) -> Result<T> {
+        let service = self.this.upgrade().expect("it is in use");
+        let (sender, receiver) = channel();
+        let run = move || {
+            lower_priority();
+            let reader = Reader(&service.server().options, &scan.ids);
+            let result = service.open_files(&scan, committed).and_then(|files| read(&files, &reader));
+            drop(sender.send(result));
+        };
+
+        let started = self.reporter.core.supervisor.spawn("scan-files", run);
+        started.map_err(|error| unavailable(format!("cannot start a thread for the scan: {error}")))?;
+        receiver.recv().map_err(|_| unavailable("the scan failed; see this server's log"))?
     }
 
     fn open_files(&self, scan: &Arc<Scan>, committed: Zxid) -> Result<Files> {
