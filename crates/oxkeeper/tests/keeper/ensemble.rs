@@ -72,10 +72,15 @@ fn learners_offer_writes_only_while_their_leader_accepts_them() {
     let mut ordinary = Wire::plain(trio.port(1));
     ordinary.ok(create("/ordinary", b"", 1));
 
+    // An observer that its master refuses closes every connection, so it waits until the master is back.
+    trio.signal(3, libc::SIGSTOP);
     let mut relay = state.lock().unwrap();
     relay.hides_support = true;
     relay.links.drain(..).for_each(|link| drop(link.shutdown(Shutdown::Both)));
     drop(relay);
+    eventually("the master is back", || trio.log(1).matches("serving observers at").count() > 1);
+    trio.signal(3, libc::SIGCONT);
+
     for (client, id) in clients.iter_mut().zip([1, 3]) {
         assert!(client.is_closed());
         eventually("the reason is logged", || trio.log(id).contains("which the new leader or observer master lacks"));
