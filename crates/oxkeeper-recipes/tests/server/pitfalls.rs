@@ -128,10 +128,9 @@ async fn an_abandoned_attempt_does_not_affect_the_next() {
 /// CURATOR-980: everything that depends on the session reports a lost connection before the session can expire.
 #[tokio::test]
 async fn suspended_is_not_ignored() {
-    // The session outlasts every wait, so only the lost connection can end them.
-    let server = start("minSessionTimeout=600000\nmaxSessionTimeout=600000");
+    let server = start("tickTime=200");
     let (proxy, other) = (Proxy::to(port(&server)), direct(&server).await);
-    let client = connect(&proxy.address()).await;
+    let client = through(&proxy).await;
     other.create("/config", "1", CreateMode::Persistent).await.unwrap();
     Queue::new(&other, "/jobs").put(["job"]).await.unwrap();
     let lock = Lock::new(&client, "/lock").acquire().await.unwrap();
@@ -143,11 +142,14 @@ async fn suspended_is_not_ignored() {
     let kept = PersistentNode::start(&client, "/kept", "", CreateMode::Ephemeral);
     kept.created().await.unwrap();
     assert!(member.is_held());
-    let ephemeral = lock.node().to_string();
+    let (_, expiry) = other.exists_and_watch(lock.node()).await.unwrap();
     proxy.cut();
-    tokio::join!(soon("loss", lock.lost()), soon("loss", leading.lost()));
+    tokio::select! {
+        biased;
+        _ = async { tokio::join!(lock.lost(), leading.lost()) } => {}
+        _ = soon("expiry", expiry) => panic!("the session expired before the loss was reported"),
+    }
     assert!(!lock.is_held() && !leading.is_held() && !lease.is_held() && !member.is_held());
-    assert!(other.exists(&ephemeral).await.unwrap().is_some(), "the session has expired first");
     eventually("doubt", async || cache.state() == CacheState::MayBeStale && kept.state() == NodeState::MayBeGone).await;
     proxy.restore();
 }
