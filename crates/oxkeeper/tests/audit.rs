@@ -97,6 +97,9 @@ fn a_hung_audit_log_blocks_no_request_and_counts_dropped_entries() {
         std::fs::File::open(pipe).unwrap().read_to_string(&mut log).unwrap();
         log
     });
+    // A stopping server waits only briefly for its audit log, so the backlog must be written first.
+    let has_rotated = || scratch.0.join("zookeeper_audit.log").is_file();
+    eventually("the backlog is written", || has_rotated() && read(&scratch.0).contains("znode=/a\t"));
     client.close().unwrap();
     let said = server.stop();
     // The log has rotated, so the rest is in the next file.
