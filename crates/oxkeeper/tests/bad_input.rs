@@ -10,7 +10,6 @@ use std::net::{Shutdown, TcpStream};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-/// Waves stay below the usual limit of 1024 open files, here and in the server.
 const WAVES: usize = 50;
 const WAVES_AT_A_TIME: usize = 4;
 const PER_WAVE: usize = 200;
@@ -121,9 +120,11 @@ fn siege(server: &Single, client: &Client, waves: usize) {
         let threads: Vec<_> = (1..=WAVES_AT_A_TIME)
             .map(|first| scope.spawn(move || (first..=waves).step_by(WAVES_AT_A_TIME).for_each(|n| wave(port, n))))
             .collect();
-        threads.into_iter().for_each(|thread| thread.join().unwrap());
+        let failed_waves = threads.into_iter().filter_map(|thread| thread.join().err()).count();
         drop(slow);
         stop.store(true, Ordering::Relaxed);
+        // Only after the stop, because the scope waits for the good client.
+        assert_eq!(failed_waves, 0);
         good.join().unwrap()
     });
     assert!(rounds > 0, "the good client has done nothing");

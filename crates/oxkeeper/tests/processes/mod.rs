@@ -21,6 +21,9 @@ pub struct Scratch(pub PathBuf, tempfile::TempDir);
 
 impl Scratch {
     pub fn new(name: &str) -> Scratch {
+        // Every test begins here, and together they open more sockets than the usual soft limit of 1024 files allows.
+        oxkeeper_machine::descriptors::raise_limit().unwrap();
+
         let dir = tempfile::TempDir::with_prefix(format!("oxkeeper-{name}-")).unwrap();
         Scratch(dir.path().to_owned(), dir)
     }
