@@ -14,9 +14,10 @@ from contextlib import ExitStack
 
 from delay_line import FAR, delay_line, measured_round_trip_ms
 from failover import Writers
-from launcher import HOST, Server, command, ensemble
+from harness.launcher import Server, command, ensemble
+from harness.ports import HOST
+from harness.warmup import MIXED_LOAD, until_steady
 from tools import TOOLS, announce, build, in_mode, load
-from warmup import MIXED_LOAD, until_steady
 
 LONE, PIPELINED = "--op set --conns 1 --keys 1", "--op set --pipeline 16"
 OVERHEAD_MAX = 1.15

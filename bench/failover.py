@@ -15,9 +15,10 @@ from collections import defaultdict
 from collections.abc import Callable
 from typing import NamedTuple
 
-from launcher import HOST, QUICK_JVM, ROOT, Server, command, ensemble
+from harness.launcher import QUICK_JVM, ROOT, Server, command, ensemble
+from harness.ports import HOST
+from harness.warmup import until_steady
 from tools import binary
-from warmup import until_steady
 
 # The target for the clients of the survivors after a kill.
 GAP_MAX_MS, RATIO_MIN = 50, 15

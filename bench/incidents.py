@@ -9,7 +9,8 @@ from concurrent.futures import ThreadPoolExecutor
 from statistics import median
 from threading import Event
 
-from launcher import HOST, Server, command, ensemble
+from harness.launcher import Server, command, ensemble
+from harness.ports import HOST
 from tools import await_snapshots, build, load
 
 CALLGRIND = ["valgrind", "--fair-sched=yes", "--tool=callgrind", "--callgrind-out-file=callgrind.out"]

@@ -21,8 +21,8 @@ from itertools import pairwise
 from pathlib import Path
 
 import tools
-import wire
-from launcher import Server, command, ensemble
+from harness import wire
+from harness.launcher import Server, command, ensemble
 from tools import await_snapshots, in_mode, is_snapshotting, load, p99, peak_mib
 
 # The targets: snapshot bytes per log byte, and the slowdown of a restart and of the write p99.

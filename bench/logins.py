@@ -13,9 +13,9 @@ import tempfile
 from pathlib import Path
 
 import tools
-from launcher import ROOT, command, ensemble
+from harness.launcher import ROOT, command, ensemble
 
-KDC = ROOT / "tests/sasl/kdc"
+KDC = ROOT / "tests/server/sasl/kdc"
 SETTINGS = """clientPortListenBacklog=4096
 authProvider.sasl=org.apache.zookeeper.server.auth.SASLAuthenticationProvider
 sessionRequireClientSASLAuth=true

@@ -20,17 +20,12 @@ from itertools import cycle
 from multiprocessing.connection import Connection
 from typing import NamedTuple
 
-import wire
-from launcher import HOST, TIMEOUT, Server, command, ensemble
-from tools import (
-    announce,
-    await_snapshots,
-    binary,
-    in_mode,
-    p99,
-    raise_descriptor_limit,
-)
-from wire import Client, Operation
+from harness import wire
+from harness.checks import TIMEOUT
+from harness.launcher import Server, command, ensemble
+from harness.ports import HOST
+from harness.wire import Client, Operation
+from tools import announce, await_snapshots, binary, in_mode, p99, raise_descriptor_limit
 
 RATIO_MAX = 10
 QUIET_CONNECTIONS, PAUSE_SECS = 6, 0.002
@@ -102,7 +97,7 @@ def repeat(client: Client, request: Operation, in_flight: int, response_bytes: i
     def step() -> None:
         client.socket.sendall(frames)
         for _ in range(in_flight):
-            client.receive(response_bytes)
+            client.skip_response(response_bytes)
 
     return Work(step, in_flight)
 
@@ -199,7 +194,7 @@ class Busy:
 
         def step() -> None:
             self.client.pipeline(wire.create(path, data) for path, data in nodes.items())
-            if expected not in bytes(self.client.call(wire.get_data(stats))):
+            if expected not in self.client.call(wire.get_data(stats)):
                 raise RuntimeError(f"{stats} does not contain {expected.decode()}")
             self.client.pipeline(map(wire.delete, reversed(nodes)))
 
@@ -231,7 +226,7 @@ class Busy:
         def step() -> None:
             self.client.call(change)
             for watcher in watchers:
-                if bytes(watcher.read(notification_bytes)).count(b"/fire/") != len(paths):
+                if watcher.read(notification_bytes).count(b"/fire/") != len(paths):
                     raise RuntimeError("a watcher received something other than its notifications")
 
         yield Work(step, 1)

@@ -18,14 +18,11 @@ import tempfile
 from pathlib import Path
 from typing import NoReturn
 
-ROOT = Path(__file__).resolve().parent.parent
-sys.path.insert(0, str(ROOT / "bench"))
-
-from launcher import command, ensemble
+from harness.launcher import ROOT, command, ensemble
 from tools import ADMIN_SERVER, PGO_BUILDS, TARGET, build_tools, load, take_snapshot
 
 BINARY = ROOT / TARGET / "dist/oxkeeper"
-SOURCES = ["Cargo.toml", "Cargo.lock", ".cargo", "crates", "packaging/build-pgo", "packaging/build-static"]
+SOURCES = ["Cargo.toml", "Cargo.lock", ".cargo", "crates", "bench/pgo.py", "packaging/build-static"]
 # Code that no load reaches is optimised for size, so this also covers watches, sessions and snapshots.
 TRAINING = [
     "--op set --pipeline 1",

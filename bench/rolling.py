@@ -16,8 +16,8 @@ from collections import defaultdict
 from pathlib import Path
 from typing import NamedTuple
 
-from launcher import ROOT, Server, command, ensemble
-from tools import TARGET, binary
+from harness.launcher import ROOT, Server, command, ensemble
+from tools import binary
 
 SESSIONS = 12
 RATE_PER_LIBRARY = 500
@@ -35,10 +35,9 @@ class Write(NamedTuple):
 
 
 def writers() -> dict[str, list[str]]:
-    python = TARGET / "clients/kazoo/venv/bin/python"
-    if not python.exists():
-        subprocess.run([sys.executable, "-m", "venv", python.parents[1]], check=True)
-    subprocess.run([python, "-m", "pip", "install", "-q", "kazoo>=2.10"], check=True)
+    python = ROOT / "tests/python"
+    # The first run installs kazoo, which must not happen during the measurement.
+    subprocess.run([python, "-c", "import kazoo"], check=True)
     classpath = subprocess.check_output([*command("3.9.5"), "--classpath"], text=True).strip()
     java = ["java", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Dzookeeper.log.level=off", "-cp", classpath]
     logging = f"-Dlogback.configurationFile={ROOT}/tests/reference/logback.xml"

@@ -14,7 +14,9 @@ from contextlib import closing, contextmanager
 from http.client import HTTPConnection
 from pathlib import Path
 
-from launcher import HOST, ROOT, TIMEOUT, Server
+from harness.checks import TIMEOUT
+from harness.launcher import ROOT, Server
+from harness.ports import HOST
 
 TARGET = Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target"))
 TOOLS = Path(os.environ.get("OXKEEPER_BENCH_TOOLS", TARGET / "dist"))

@@ -1,27 +1,24 @@
-"""Runs Oxkeeper and ZooKeeper processes on loopback. Every Python test and benchmark starts its servers here."""
+"""Runs Oxkeeper and ZooKeeper processes. Every Python test and benchmark starts its servers here."""
 
 import contextlib
 import os
-import random
+import shutil
 import signal
 import socket
 import subprocess
 import tempfile
 import time
-from collections import deque
 from collections.abc import Iterator, Sequence
 from pathlib import Path
-from typing import Any
+from typing import Any, Self
 
-ROOT = Path(__file__).resolve().parent.parent
-HOST = "127.0.0.1"
-TIMEOUT = 180
+from harness.checks import TIMEOUT
+from harness.ports import HOST, free_port
+from harness.wire import Client
+
+ROOT = Path(__file__).resolve().parents[2]
 # For JVMs that live only seconds: they start faster and use less memory.
 QUICK_JVM = "-XX:TieredStopAtLevel=1 -XX:+UseSerialGC"
-# Below the ephemeral range, so that no outgoing connection takes a port before its server binds it.
-PORTS = iter(random.sample(range(10000, 25000), 15000))
-# Holding the UDP port of the same number keeps concurrent test processes from picking it, as in oxkeeper-launcher.
-RESERVED: deque[socket.socket] = deque(maxlen=64)
 
 Argv = Sequence[str | Path]
 
@@ -31,18 +28,6 @@ def command(server: str) -> list[str]:
     if os.path.isfile(server):
         return [os.path.abspath(server), "server"]
     return [str(ROOT / "tests/reference/zookeeper"), server]
-
-
-def free_port() -> int:
-    """Never returns the same port twice."""
-    for port in PORTS:
-        reservation = socket.socket(type=socket.SOCK_DGRAM)
-        with socket.socket() as probe, contextlib.suppress(OSError):
-            reservation.bind((HOST, port))
-            probe.bind((HOST, port))
-            RESERVED.append(reservation)
-            return port
-    raise OSError("no free port between 10000 and 25000")
 
 
 def query(address: tuple[str, int], word: str, timeout: float = 60) -> str:
@@ -64,6 +49,17 @@ class Scope(contextlib.ExitStack):
         for process in self.processes:
             print(f"---- {process.log}\n{process.log_tail()}", flush=True)
 
+    def copy_logs(self, directory: Path) -> None:
+        directory.mkdir(parents=True, exist_ok=True)
+        for process in self.processes:
+            if process.log.exists():
+                shutil.copy(process.log, directory / ".".join(process.log.relative_to(self.dir).parts))
+
+    def stop_processes(self) -> None:
+        for process in self.processes:
+            if hasattr(process, "process"):
+                process.stop()
+
 
 class Process:
     """A restartable process with its own working directory and log."""
@@ -77,13 +73,14 @@ class Process:
         self.dir.mkdir()
         scope.processes.append(self)
 
-    def start(self, argv: Argv = ()) -> None:
+    def start(self, argv: Argv = ()) -> Self:
         """Without `argv`, runs the previous command again."""
         self.argv = argv or self.argv
         options: dict[str, Any] = {"cwd": self.dir, "env": os.environ | self.variables, **self.popen_options}
         with open(self.log, "a") as log:
             self.process = subprocess.Popen(self.argv, stdin=subprocess.DEVNULL, stdout=log, stderr=log, **options)
         self.scope.callback(self.stop)
+        return self
 
     def stop(self, how: signal.Signals = signal.SIGKILL, timeout: float = TIMEOUT) -> int:
         """Returns the exit status."""
@@ -119,6 +116,10 @@ class Server(Process):
             *lines,
         ]
 
+    @property
+    def address(self) -> str:
+        return HOST
+
     def member(self, host: str = HOST) -> str:
         """Its line in the membership."""
         return f"server.{self.myid}={host}:{self.quorum_port}:{self.election_port}"
@@ -131,7 +132,18 @@ class Server(Process):
         self.argv = [*self.program, self.config]
 
     def query(self, word: str, timeout: float = 60) -> str:
-        return query((HOST, self.port), word, timeout)
+        return query((self.address, self.port), word, timeout)
+
+    def leads(self) -> bool:
+        with contextlib.suppress(OSError):
+            return "Mode: leader" in self.query("srvr", timeout=5)
+        return False
+
+    def client(self, **options: Any) -> Client:
+        """A new session, whose connection ends with the scope."""
+        client = Client(self.port, host=self.address, **options)
+        self.scope.callback(client.drop)
+        return client
 
     def wait(self, word: str = "srvr", expected: str = "Mode:", timeout: float = TIMEOUT) -> float:
         """Returns the seconds until the response to `word` contained `expected`; by default, until the server serves."""
@@ -149,6 +161,10 @@ class Server(Process):
         self.stop()
         self.start()
         return self.wait(timeout=timeout)
+
+
+def connect_string(servers: Sequence[Server]) -> str:
+    return ",".join(f"{server.address}:{server.port}" for server in servers)
 
 
 def start_all(servers: Sequence[Server], argv: Argv = ()) -> None:

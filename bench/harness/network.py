@@ -1,95 +1,140 @@
-"""Hosts in network namespaces. This process's own namespace is the router between them, and its nftables rules are the faults."""
+"""Hosts in network namespaces, joined by a router whose nftables rules are the faults. Needs root.
 
+Every command runs inside one of these namespaces, so the machine's own network is never changed.
+"""
+
+import ctypes
 import os
 import socket
 import subprocess
-from pathlib import Path
+from collections.abc import Sequence
+from typing import BinaryIO
 
-# The prefix for a process that creates a Network. Its namespaces, mounts and descendants disappear when it ends.
-SANDBOX = ["unshare", "--net", "--pid", "--fork", "--kill-child", "--mount-proc"]
-HOSTS_FILE = Path("/run/hosts")
-DROP, RESET = "drop", "reject with tcp reset"
+from harness.launcher import Scope
 
-
-def run(*argv, script=None):
-    return subprocess.run(argv, input=script, stdout=subprocess.PIPE, text=True, check=True, timeout=60).stdout
+DROP = "drop"
+RESET = "reject with tcp reset"
+CLONE_NEWNET = 0x40000000
 
 
-class Host:
-    """A namespace with its own subnet. `prefix` runs a command in it."""
+def enter(namespace: BinaryIO) -> None:
+    """Moves the calling thread. Threads and processes that it starts later inherit the namespace."""
+    if ctypes.CDLL(None, use_errno=True).setns(namespace.fileno(), CLONE_NEWNET) != 0:
+        raise OSError(f"cannot enter {namespace.name}: {os.strerror(ctypes.get_errno())}")
 
-    def __init__(self, name, number):
-        self.name, self.subnet = name, f"10.0.{number}"
-        self.prefix = ["nsenter", f"--net=/run/netns/{name}"]
+
+class Namespace:
+    """A network and mount namespace. `prefix` runs a command in it, which is killed when the starting thread ends."""
+
+    def __init__(self, scope: Scope) -> None:
+        argv = ["unshare", "--net", "--mount", "sh", "-c", "echo ready && exec cat"]
+        keeper = scope.enter_context(subprocess.Popen(argv, stdin=subprocess.PIPE, stdout=subprocess.PIPE))
+        if not keeper.stdout or not keeper.stdout.readline():
+            raise RuntimeError("cannot create a network namespace")
+
+        self.pid = keeper.pid
+        self.prefix = ["setpriv", "--pdeathsig=KILL", "nsenter", f"--target={self.pid}", "--net", "--mount", "--wd=."]
+        self.run("ip", "link", "set", "lo", "up")
+
+    def run(self, *argv: str, script: str = "") -> str:
+        return subprocess.check_output([*self.prefix, *argv], input=script, text=True, timeout=60)
+
+
+class Host(Namespace):
+    """A namespace with its own subnet."""
+
+    def __init__(self, scope: Scope, router: Namespace, name: str, number: int) -> None:
+        super().__init__(scope)
+        self.router = router
+        self.name = name
+        self.subnet = f"10.0.{number}"
+
         script = f"""
-            netns add {name}
-            link add name {name} up type veth peer name eth0 netns {name}
+            link add name {name} up type veth peer name eth0 netns {self.pid}
             address add {self.subnet}.1/24 dev {name}
         """
-        run("ip", "-batch", "-", script=script)
+        router.run("ip", "-batch", "-", script=script)
         self.assign(2)
 
-    def assign(self, number):
+    def assign(self, number: int) -> None:
         self.address = f"{self.subnet}.{number}"
         script = f"""
-            link set lo up
             link set eth0 up
             address flush dev eth0
             address add {self.address}/24 dev eth0
             route replace 10.0.0.0/16 via {self.subnet}.1
         """
-        run(*self.prefix, "ip", "-batch", "-", script=script)
+        self.run("ip", "-batch", "-", script=script)
 
-    def reset_connections(self, port):
+    def reset_connections(self, port: int) -> int:
         """Resets the host's connections from or to `port`, and returns their number."""
         selector = f"( sport = :{port} or dport = :{port} )"
-        return len(run(*self.prefix, "ss", "--kill", "--tcp", "--no-header", "state", "established", selector).splitlines())
+        return len(self.run("ss", "--kill", "--tcp", "--no-header", "state", "established", selector).splitlines())
 
-    def limit_download(self, bytes_per_second):
-        run(*f"tc qdisc add dev {self.name} root tbf rate {bytes_per_second}bps burst 64k latency 100ms".split())
+    def limit_download(self, sources: Sequence["Host"], bytes_per_second: int) -> None:
+        """The sources share one link, which buffers 100 ms of traffic and one burst."""
+        device = f"dev {self.name}"
+        burst = 1 << 16
+        lines = [
+            f"qdisc add {device} root handle 1: htb",
+            f"class add {device} parent 1: classid 1:1 htb rate {bytes_per_second}bps burst {burst} quantum {burst}",
+            f"qdisc add {device} parent 1:1 bfifo limit {bytes_per_second // 10 + burst}",
+        ]
+        for source in sources:
+            lines.append(f"filter add {device} parent 1: protocol ip u32 match ip src {source.address} flowid 1:1")
+
+        self.router.run("tc", "-batch", "-", script="\n".join(lines))
 
 
 class Network:
-    def __init__(self):
-        if os.getpid() != 1:
-            raise RuntimeError("refusing to change the network outside a sandbox; use tests/partitions/run")
-        self.hosts = []
-        run("mount", "-t", "tmpfs", "tmpfs", "/run")
-        self.publish_names()
-        run("mount", "--bind", HOSTS_FILE, "/etc/hosts")
-        run("ip", "link", "set", "lo", "up")
-        Path("/proc/sys/net/ipv4/ip_forward").write_text("1")
-        run("nft", "add table ip faults; add chain ip faults forward { type filter hook forward priority 0; }")
+    """Until the scope ends, the creating thread is on the router, where no fault or limit applies."""
 
-    def add_host(self, name):
-        self.hosts.append(Host(name, len(self.hosts) + 1))
-        self.publish_names()
-        return self.hosts[-1]
+    def __init__(self, scope: Scope) -> None:
+        self.scope = scope
+        self.hosts: list[Host] = []
+        self.hosts_file = scope.dir / "hosts"
 
-    def publish_names(self):
+        self.router = Namespace(scope)
+        self.router.run("tee", "/proc/sys/net/ipv4/ip_forward", script="1")
+        self.router.run("nft", "add table ip faults; add chain ip faults forward { type filter hook forward priority 0; }")
+
+        original = scope.enter_context(open("/proc/thread-self/ns/net", "rb"))  # noqa: SIM115
+        scope.callback(enter, original)
+        with open(f"/proc/{self.router.pid}/ns/net", "rb") as namespace:
+            enter(namespace)
+
+    def add_host(self, name: str) -> Host:
+        host = Host(self.scope, self.router, name, len(self.hosts) + 1)
+        self.hosts.append(host)
+
+        self.publish_names()
+        host.run("mount", "--no-mtab", "--bind", str(self.hosts_file), "/etc/hosts")
+        return host
+
+    def publish_names(self) -> None:
         lines = [f"127.0.0.1 localhost {socket.gethostname()}", *(f"{host.address} {host.name}" for host in self.hosts)]
-        HOSTS_FILE.write_text("\n".join(lines) + "\n")
+        self.hosts_file.write_text("\n".join(lines) + "\n")
 
-    def block(self, sources, targets, action=DROP):
+    def block(self, sources: Sequence[Host], targets: Sequence[Host], action: str = DROP) -> None:
         """One direction only."""
-        run("nft", rule(sources, targets, action))
+        self.router.run("nft", rule(sources, targets, action))
 
-    def cut(self, some, others, action=DROP):
-        run("nft", f"{rule(some, others, action)}; {rule(others, some, action)}")
+    def cut(self, some: Sequence[Host], others: Sequence[Host], action: str = DROP) -> None:
+        self.router.run("nft", f"{rule(some, others, action)}; {rule(others, some, action)}")
 
-    def unplug(self, host):
+    def unplug(self, host: Host) -> None:
         self.cut([host], self.hosts)
 
-    def heal(self):
-        run("nft", "flush chain ip faults forward")
+    def heal(self) -> None:
+        self.router.run("nft", "flush chain ip faults forward")
 
-    def change_address(self, host):
+    def change_address(self, host: Host) -> None:
         """Packets for the old address are lost silently."""
         self.unplug(host)
         host.assign(3)
         self.publish_names()
 
 
-def rule(sources, targets, action):
+def rule(sources: Sequence[Host], targets: Sequence[Host], action: str) -> str:
     source, target = (", ".join(host.address for host in hosts) for hosts in (sources, targets))
     return f"add rule ip faults forward ip saddr {{ {source} }} ip daddr {{ {target} }} meta l4proto tcp {action}"

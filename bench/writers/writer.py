@@ -11,8 +11,8 @@ import sys
 import threading
 import time
 
-from kazoo.client import KazooClient, KazooState  # type: ignore[import-not-found]
-from kazoo.exceptions import ConnectionLoss, SessionExpiredError  # type: ignore[import-not-found]
+from kazoo.client import KazooClient, KazooState
+from kazoo.exceptions import ConnectionLoss, SessionExpiredError
 
 
 def report(line: str) -> None:

@@ -1,4 +1,4 @@
-<!-- run.py resolves one profile at a time, because the applications need different versions of their libraries. -->
+<!-- test_migration.py resolves one profile at a time, because the applications need different versions of their libraries. -->
 <project xmlns="http://maven.apache.org/POM/4.0.0">
   <modelVersion>4.0.0</modelVersion>
   <groupId>oxkeeper</groupId>

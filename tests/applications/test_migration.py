@@ -1,32 +1,25 @@
-"""Runs real applications on three members that change under them: run.py [Kafka|Solr|Flink]...
+"""Runs real applications on three members that change under them.
 
 Each application prints `round N` after a piece of work that needs ZooKeeper. Once the file `stop` exists, it restarts from the
 state in ZooKeeper, checks all acknowledged work, and prints `verified`.
 """
 
 import hashlib
-import os
 import signal
 import subprocess
-import sys
 import time
 from pathlib import Path
 
-from launcher import (
-    HOST,
-    QUICK_JVM,
-    ROOT,
-    Process,
-    Scope,
-    Server,
-    command,
-    free_port,
-    start_all,
-)
+import pytest
+
+from harness.environment import OXKEEPER, ZOOKEEPER
+from harness.launcher import QUICK_JVM, ROOT, Process, Server, start_all
+from harness.ports import HOST, free_port
+
+pytestmark = [pytest.mark.full, pytest.mark.needs("javac", "mvn", "zookeeper")]
+
 
 HERE = Path(__file__).resolve().parent
-OXKEEPER = command(os.environ.get("OXKEEPER_BIN", str(ROOT / "target/release/oxkeeper")))
-ZOOKEEPER = command("3.9.5")
 TIMEOUT = 600
 OPENS = [f"--add-opens=java.base/{package}=ALL-UNNAMED" for package in ("java.lang", "java.util")]
 
@@ -71,7 +64,8 @@ def migrate(servers, program, application):
         await_progress(application, f"server {server.myid} moved to {program[0]}")
 
 
-def run(name, scope):
+@pytest.mark.parametrize("name", ["Kafka", "Solr", "Flink"])
+def test_migration_and_back(scope, name):
     servers = [Server(scope, "admin.enableServer=false", program=ZOOKEEPER, myid=n) for n in (1, 2, 3)]
     for server in servers:
         server.variables["SERVER_JVMFLAGS"] = QUICK_JVM
@@ -91,16 +85,5 @@ def run(name, scope):
     migrate(servers, ZOOKEEPER, application)
 
     (application.dir / "stop").touch()
-    if application.process.wait(TIMEOUT) != 0 or "\nverified" not in application.log.read_text(errors="replace"):
-        raise RuntimeError("the final check failed")
-    return rounds(application)
-
-
-# Maven ends its output without a line feed, so each result starts with one.
-for name in sys.argv[1:] or ["Kafka", "Solr", "Flink"]:
-    with Scope("applications") as scope:
-        try:
-            print(f"\nok {name}: {run(name, scope)} rounds of work, none lost", flush=True)
-        except (RuntimeError, OSError, subprocess.SubprocessError) as error:
-            scope.print_logs()
-            print(f"\nFAIL {name}: {error}", flush=True)
+    assert application.process.wait(TIMEOUT) == 0
+    assert "\nverified" in application.log.read_text(errors="replace")

@@ -1,20 +1,16 @@
-#!/usr/bin/env python3
-"""Backs up ZooKeeper while it takes writes, and restores under both servers. Run it through tests/parts/73-backup."""
+"""Backs up ZooKeeper while it takes writes, and restores under both servers."""
 
 import contextlib
 import json
-import os
 import random
 import shutil
 import subprocess
-import sys
 import time
 
-from launcher import QUICK_JVM, command, ensemble, start_all
+import pytest
 
-BINARY = os.path.abspath(os.environ.get("OXKEEPER_BIN", "target/release/oxkeeper"))
-FULL = os.environ.get("TEST_FULL") == "yes"
-os.environ["SERVER_JVMFLAGS"] = QUICK_JVM
+from harness.environment import BINARY, FULL
+from harness.launcher import QUICK_JVM, command, ensemble, start_all
 
 
 def oxkeeper(*words, text=""):
@@ -112,26 +108,18 @@ def refuse_after_a_wipe(servers, archive, program):
         assert ran.returncode == 1 and "belongs to another ensemble" in ran.stderr, ran.stderr
 
 
-def main():
-    if not shutil.which("java"):
-        print("skip backup: needs java")
-        return
-    for version, size in [("3.9.5", 3), ("3.9.5", 1), ("3.8.0", 3)][: None if FULL else 1]:
-        name = f"backup: {size} server(s) of ZooKeeper {version}"
-        try:
-            with ensemble(command(version), size, "snapCount=2000\n") as servers:
-                archive = servers[0].dir / "archive"
-                restore_a_queue(servers[0])
-                expected = back_up(servers, archive)
-                refuse_after_a_wipe(servers, archive, version)
-                for program in (version, BINARY):
-                    restore(servers, archive, program, expected)
-                    oxkeeper("backup", "--timeout=60s", servers[0].dir / "zoo.cfg", archive)
-        except Exception as error:
-            print(f"FAIL {name}: {error}")
-            raise
-        print(f"ok {name}", flush=True)
-
-
-if __name__ == "__main__":
-    sys.exit(main())
+@pytest.mark.needs("zookeeper")
+@pytest.mark.parametrize(
+    ("version", "size"),
+    [("3.9.5", 3), pytest.param("3.9.5", 1, marks=pytest.mark.full), pytest.param("3.8.0", 3, marks=pytest.mark.full)],
+)
+def test_backup_of_zookeeper(monkeypatch, version, size):
+    monkeypatch.setenv("SERVER_JVMFLAGS", QUICK_JVM)
+    with ensemble(command(version), size, "snapCount=2000\n") as servers:
+        archive = servers[0].dir / "archive"
+        restore_a_queue(servers[0])
+        expected = back_up(servers, archive)
+        refuse_after_a_wipe(servers, archive, version)
+        for program in (version, BINARY):
+            restore(servers, archive, program, expected)
+            oxkeeper("backup", "--timeout=60s", servers[0].dir / "zoo.cfg", archive)

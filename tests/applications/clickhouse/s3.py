@@ -7,7 +7,8 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from urllib.parse import parse_qsl, unquote, urlsplit
 from xml.sax.saxutils import escape
 
-from launcher import HOST, Scope
+from harness.launcher import Scope
+from harness.ports import HOST
 
 
 def etag(data: bytes) -> str:

@@ -1,30 +1,28 @@
-"""Tests keeperExtensions with ClickHouse's own client, and in ensembles with ZooKeeper.
+"""Tests keeperExtensions with ClickHouse's own client, and in ensembles with ZooKeeper."""
 
-    OXKEEPER_BIN=target/release/oxkeeper tests/clickhouse/python tests/clickhouse/scenarios.py [FILTER...]
-"""
-
-import os
-import signal
+import importlib.util
 import struct
-import sys
 import time
-import traceback
-from collections.abc import Callable
-from pathlib import Path
 
-sys.path.insert(0, str(Path(__file__).resolve().parents[2] / "bench"))
-import wire
-from clickhouse import Query, clickhouse, fill, requests, scan
-from launcher import QUICK_JVM, TIMEOUT, Scope, Server, command, start_all
-from s3 import Bucket
+import pytest
 
-CHECK_NOT_EXISTS, CREATE_IF_NOT_EXISTS, CHECK_STAT, SET_ACL, SYNC = 501, 502, 504, 7, 9
+from harness import wire
+from harness.checks import TIMEOUT, equal
+from harness.clickhouse import Query, clickhouse, fill, requests, scan
+from harness.cluster import Cluster
+from harness.launcher import Scope, Server, command
+
+from .s3 import Bucket
+
+pytestmark = [
+    pytest.mark.full,
+    pytest.mark.needs("zookeeper"),
+    pytest.mark.skipif(not importlib.util.find_spec("chdb"), reason="needs tests/python --with clickhouse"),
+]
+
+CHECK_NOT_EXISTS, CREATE_IF_NOT_EXISTS, CHECK_STAT = 501, 502, 504
 ANY_VERSION = struct.pack(">i", -1)
 READ_ACL = struct.pack(">ii", 1, 1) + wire.sized(b"world") + wire.sized(b"anyone")
-
-
-def equal(actual: object, expected: object) -> None:
-    assert actual == expected, f"expected {expected!r}, got {actual!r}"
 
 
 def await_result(query: Query, sql: str, expected: str) -> None:
@@ -36,16 +34,8 @@ def await_result(query: Query, sql: str, expected: str) -> None:
 
 def start(scope: Scope, layout: str, *settings: str) -> list[Server]:
     """One letter per server: `o` for Oxkeeper, `j` for ZooKeeper. The last one leads."""
-    programs = [command("3.9.5" if kind == "j" else os.environ["OXKEEPER_BIN"]) for kind in layout]
-    servers = [Server(scope, program=program, myid=n + 1) for n, program in enumerate(programs)]
-    members = [server.member() for server in servers if len(servers) > 1]
-    for server in servers:
-        # The long tick keeps connections open through an election on a slow machine.
-        common = "keeperExtensions=true\ntickTime=10000\npreAllocSize=1024\nadmin.enableServer=false"
-        server.configure(common, *members, *settings)
-    start_all(servers[-2:])
-    start_all(servers[:-2])
-    return servers
+    # The long tick keeps connections open through an election on a slow machine.
+    return Cluster(scope).configure(layout, "keeperExtensions=true", "tickTime=10000", *settings).start()
 
 
 def connect(server: Server, flags: str) -> wire.Client:
@@ -56,23 +46,14 @@ def connect(server: Server, flags: str) -> wire.Client:
 
 def synced(server: Server) -> wire.Client:
     client = wire.Client(server.port)
-    client.call(wire.operation(SYNC, "/"))
+    client.sync()
     return client
-
-
-def children(client: wire.Client, path: str) -> list[str]:
-    body, names = bytes(client.call(wire.get_children(path)))[4:], []
-    while body:
-        end = 4 + int.from_bytes(body[:4], "big")
-        names.append(body[4:end].decode())
-        body = body[end:]
-    return sorted(names)
 
 
 def dump(client: wire.Client, path: str = "") -> dict[str, bytes]:
     """The data and stat of every node that clients have created."""
     nodes = {}
-    for child in (f"{path}/{name}" for name in children(client, path or "/") if name != "zookeeper"):
+    for child in (f"{path}/{name}" for name in client.children(path or "/") if name != "zookeeper"):
         nodes |= {child: bytes(client.call(wire.get_data(child))), **dump(client, child)}
     return nodes
 
@@ -80,10 +61,10 @@ def dump(client: wire.Client, path: str = "") -> dict[str, bytes]:
 def create_and_drop_replicas(query: Query, server: Server) -> None:
     for name in "ab":
         query(f"CREATE TABLE {name} (n UInt64) ENGINE = ReplicatedMergeTree('/tables/t', '{name}') ORDER BY n")
-    equal(children(synced(server), "/tables/t/replicas"), ["a", "b"])
+    equal(synced(server).children("/tables/t/replicas"), ["a", "b"])
     for name in "ab":
         query(f"DROP TABLE {name} SYNC")
-    equal(children(synced(server), "/tables"), [])
+    equal(synced(server).children("/tables"), [])
 
 
 def replay_inserts(client: wire.Client) -> None:
@@ -188,7 +169,7 @@ def test_s3_queue(scope: Scope) -> None:
                 query(f"DETACH TABLE {mode}_{name} SYNC")
                 query(f"DROP TABLE {name} SYNC")
             equal(query(f"SELECT n FROM {mode} ORDER BY n").split(), [str(n) for n in range(files)])
-    equal(len(children(synced(server), "/queues/unordered/processed")), 40)
+    equal(len(synced(server).children("/queues/unordered/processed")), 40)
 
 
 def use_identity_below_a_read_only_root(scope: Scope, settings: str) -> None:
@@ -197,10 +178,10 @@ def use_identity_below_a_read_only_root(scope: Scope, settings: str) -> None:
     client = wire.Client(server.port)
     for path in ("/clickhouse", "/maps", "/maps/map", "/tables"):
         client.call(wire.create(path))
-    client.call(wire.operation(SET_ACL, "/", READ_ACL + ANY_VERSION))
+    client.call(wire.operation(wire.SET_ACL, "/", READ_ACL + ANY_VERSION))
     query = clickhouse(scope, [server], zookeeper="<identity>user:password</identity>")
     query("CREATE TABLE t (n UInt64) ENGINE = ReplicatedMergeTree('/tables/shard/t', 'a') ORDER BY n")
-    equal(children(client, "/tables"), ["shard"])
+    equal(client.children("/tables"), ["shard"])
     fill(query, "map", 10)
     scan(query, "map", 10)
 
@@ -253,24 +234,3 @@ def test_zookeeper_reads_the_files(scope: Scope) -> None:
     server.wait()
     equal(dump(synced(server)), expected)
     assert "zk_digest_mismatches_count\t0\n" in server.query("mntr")
-
-
-def passes(name: str, test: Callable[[Scope], None]) -> bool:
-    with Scope("clickhouse") as scope:
-        try:
-            test(scope)
-        except Exception as error:  # noqa: BLE001 - any error fails the test
-            traceback.print_exc()
-            scope.print_logs()
-            print(f"FAIL clickhouse {name}: {error!r}", flush=True)
-            return False
-    print(f"ok clickhouse {name}", flush=True)
-    return True
-
-
-if __name__ == "__main__":
-    signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))
-    os.environ["SERVER_JVMFLAGS"] = QUICK_JVM
-    tests = {name.removeprefix("test_"): test for name, test in list(globals().items()) if name.startswith("test_")}
-    outcomes = [passes(name, test) for name, test in tests.items() if any(word in name for word in sys.argv[1:] or [""])]
-    sys.exit(not all(outcomes))

@@ -1,16 +1,28 @@
-"""Compares `owner` with what the clients of real recipes have experienced. Each argument is NAME=COMMAND of such clients."""
+"""Compares `owner` with what the clients of real recipes have experienced."""
 
 import json
-import os
-import shlex
-import signal
 import subprocess
 import sys
 import time
+from pathlib import Path
 
-from launcher import HOST, TIMEOUT, Process, Scope, Server, command
+import pytest
 
-BINARY = os.path.abspath(os.environ["OXKEEPER_BIN"])
+from harness import builds
+from harness.checks import TIMEOUT
+from harness.cluster import Cluster
+from harness.environment import BINARY
+from harness.launcher import QUICK_JVM, Process, connect_string
+
+HERE = Path(__file__).parent
+
+
+def contenders(library):
+    if library == "curator":
+        return ["java", *QUICK_JVM.split(), *builds.java(HERE / "Contenders.java", builds.curator_classpath())]
+    if library == "go":
+        return [builds.go(HERE / "contenders.go")]
+    return [sys.executable, HERE / "contenders.py"]
 
 
 def experienced(scope, name, argv):
@@ -26,25 +38,15 @@ def experienced(scope, name, argv):
     return locks
 
 
-def main():
-    failures = 0
-    with Scope("owner") as scope:
-        server = Server(scope, program=command(BINARY))
-        server.configure("admin.enableServer=false")
-        server.start()
-        server.wait()
-        hosts = f"{HOST}:{server.port}"
-        for name, _, program in (argument.partition("=") for argument in sys.argv[1:]):
-            for path, expected in experienced(scope, name, [*shlex.split(program), hosts]).items():
-                shell = [BINARY, "cli", "--server", hosts, "--output", "json", "owner", path]
-                rows = map(json.loads, subprocess.check_output(shell, timeout=TIMEOUT).splitlines())
-                shown = [[row["state"], row["session"], row["data"]] for row in rows]
-                is_right = len(shown) == len(expected) and all(a[: len(b)] == b for a, b in zip(shown, expected, strict=True))
-                print(f"ok owner: {name} {path}" if is_right else f"FAIL owner: {name} {path}: {shown}, expected {expected}")
-                failures += not is_right
-    return failures
+@pytest.mark.needs("javac", "mvn", "go")
+@pytest.mark.parametrize("library", ["curator", "kazoo", "go"])
+def test_holders_and_waiters(scope, library):
+    hosts = connect_string(Cluster(scope).configure().start())
 
+    for path, expected in experienced(scope, library, [*contenders(library), hosts]).items():
+        shell = [BINARY, "cli", "--server", hosts, "--output", "json", "owner", path]
+        rows = map(json.loads, subprocess.check_output(shell, timeout=TIMEOUT).splitlines())
+        shown = [[row["state"], row["session"], row["data"]] for row in rows]
 
-if __name__ == "__main__":
-    signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))
-    sys.exit(main() > 0)
+        assert len(shown) == len(expected), path
+        assert [row[: len(known)] for row, known in zip(shown, expected, strict=True)] == expected, path

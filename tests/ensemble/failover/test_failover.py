@@ -1,35 +1,32 @@
-"""What unmodified clients see when an ensemble loses its leader. `run` starts this; TEST_FULL=yes selects the long form."""
+"""What unmodified clients see when an ensemble loses its leader."""
 
-import logging
-import os
 import re
 import signal
 import subprocess
-import sys
 import time
-import traceback
-from functools import partial
 
-from launcher import HOST, QUICK_JVM, TIMEOUT, Scope, Server, command, query, start_all
-from workload import Workload, address, wait
+import pytest
 
-BINARY = os.environ["OXKEEPER_BIN"]
-FULL = os.environ.get("TEST_FULL") == "yes"
+from harness.checks import TIMEOUT, wait
+from harness.cluster import Cluster
+from harness.environment import BINARY, FULL
+from harness.launcher import query, start_all
+from harness.ports import HOST
+
+from .workload import Workload, address
+
+pytestmark = pytest.mark.needs("javac", "mvn", "go", "cc", "/usr/include/zookeeper/zookeeper.h")
+
 # A server holds its connections for a tick. The default tick is long, so that a slow machine can elect a leader in time.
 # Scenarios that wait for a timeout use a short one.
 LONG_TICK, SHORT_TICK = "tickTime=10000", "tickTime=2000"
+LOCAL_SESSIONS = "localSessionsEnabled=true\nlocalSessionsUpgradingEnabled=true"
 
 
 def start(scope, layout="ooo", settings=""):
     """One letter per server: `o` for Oxkeeper, `j` for ZooKeeper. Server 3 leads, and a fourth is an observer."""
-    programs = [command("3.9.5" if kind == "j" else BINARY) for kind in layout]
-    servers = [Server(scope, program=program, myid=n + 1) for n, program in enumerate(programs)]
-    members = [server.member() + ":observer" * (server.myid == 4) for server in servers]
-    for server in servers:
-        server.configure("preAllocSize=1024", LONG_TICK, settings, *members)
-    start_all(servers[1:3])
-    start_all([servers[0], *servers[3:]])
-    return servers
+    lines = ["admin.enableServer=true", LONG_TICK, settings]
+    return Cluster(scope).configure(layout[:3], *lines, observers=len(layout) - 3).start()
 
 
 def leader(servers):
@@ -73,7 +70,14 @@ def crash(victim, load, hosts):
     victim.wait()
 
 
-def followers(scope, kills=200 if FULL else 3, settings=""):
+@pytest.mark.parametrize(
+    ("kills", "settings"),
+    [
+        pytest.param(200 if FULL else 3, "", id="global-sessions"),
+        pytest.param(20, LOCAL_SESSIONS, id="local-sessions", marks=pytest.mark.full),
+    ],
+)
+def test_followers(scope, kills, settings):
     """Both followers have clients, so one of them takes its clients into the leader's role."""
     *hosts, victim = servers = start(scope, settings=settings)
     load = Workload(scope, victim, [address(host) for host in hosts])
@@ -82,21 +86,21 @@ def followers(scope, kills=200 if FULL else 3, settings=""):
         crash(victim, load, hosts)
     if "localSessions" in settings:
         assert all("zk_local_sessions\t2\n" in host.query("mntr") for host in hosts), "the sessions are not local"
-    return f"{kills} kills, {load.check_undisturbed(servers)}"
+    load.check_undisturbed(servers)
 
 
-def successors(scope, layout, kills=30):
+@pytest.mark.full
+@pytest.mark.parametrize("layout", ["ooo", "oooo"], ids=["follower", "observer"])
+def test_successors(scope, layout, kills=30):
     """One server has all clients. Each kill hits the leader that the previous one elected, unless that is this server."""
     servers = start(scope, layout)
     host = servers[3] if len(servers) == 4 else servers[0]
     load = Workload(scope, host, [address(host)])
-    transfers = 0
     for _ in range(kills):
         if leader(servers) is host:
             move_leader(servers[2])
-            transfers += 1
         crash(leader(servers), load, [host])
-    return f"{kills} kills, {transfers} after a transfer, {load.check_undisturbed(servers)}"
+    load.check_undisturbed(servers)
 
 
 def freeze(victim, servers):
@@ -110,7 +114,8 @@ def thaw(victim):
     victim.wait("srvr", "Mode: follower")
 
 
-def frozen(scope):
+@pytest.mark.full
+def test_frozen(scope):
     *hosts, victim = servers = start(scope, settings=SHORT_TICK)
     load = Workload(scope, victim, [address(host) for host in hosts])
     for _ in range(3):
@@ -122,10 +127,11 @@ def frozen(scope):
         load.wait_for_progress()
         assert all(kept(host) > count for host, count in zip(hosts, before, strict=True)), "no connections were kept"
         thaw(victim)
-    return load.check_undisturbed(servers)
+    load.check_undisturbed(servers)
 
 
-def deposed(scope):
+@pytest.mark.full
+def test_deposed(scope):
     """The clients are on the frozen leader itself."""
     servers = start(scope, settings=SHORT_TICK)
     victim = servers[2]
@@ -135,10 +141,11 @@ def deposed(scope):
         load.wait_for_progress()
         freeze(victim, servers)
         thaw(victim)
-    return load.check_undisturbed(servers)
+    load.check_undisturbed(servers)
 
 
-def disabled(scope):
+@pytest.mark.full
+def test_disabled(scope):
     *hosts, victim = servers = start(scope, settings="keepConnectionsOnLeaderLoss=false")
     load = Workload(scope, victim, [address(host) for host in hosts])
     victim.restart()
@@ -146,10 +153,11 @@ def disabled(scope):
         client.wait("disconnected")
     load.recipes.wait("latch lost")
     assert all(set(counters(host)) == {"disabled"} for host in hosts), [counters(host) for host in hosts]
-    return load.check_writes(servers)
+    load.check_writes(servers)
 
 
-def no_quorum(scope):
+@pytest.mark.full
+def test_no_quorum(scope):
     host, *others = servers = start(scope, settings=SHORT_TICK)
     load = Workload(scope, host, [address(host)])
     for server in others:
@@ -160,10 +168,12 @@ def no_quorum(scope):
         client.wait("disconnected")
     start_all(others)
     assert counters(host) == {"timeout": 1}, counters(host)
-    return load.check_writes(servers)
+    load.check_writes(servers)
 
 
-def roaming(scope, layout, kills):
+@pytest.mark.full
+@pytest.mark.parametrize(("layout", "kills"), [("ooo", 10), ("ooj", 4), ("jjo", 4)])
+def test_roaming(scope, layout, kills):
     """The clients know every server, so those of a killed leader move their sessions during the election."""
     servers = start(scope, layout)
     load = Workload(scope, servers[0], [address(*servers)])
@@ -173,44 +183,4 @@ def roaming(scope, layout, kills):
         load.wait_for_progress()
         victim.start()
         victim.wait()
-    return f"{kills} kills, {load.check_writes(servers)}"
-
-
-SCENARIOS = {
-    "followers": followers,
-    "successors": partial(successors, layout="ooo"),
-    "observer": partial(successors, layout="oooo"),
-    "local-sessions": partial(followers, kills=20, settings="localSessionsEnabled=true\nlocalSessionsUpgradingEnabled=true"),
-    "frozen": frozen,
-    "deposed": deposed,
-    "disabled": disabled,
-    "no-quorum": no_quorum,
-    "roaming": partial(roaming, layout="ooo", kills=10),
-    "one-zookeeper": partial(roaming, layout="ooj", kills=4),
-    "two-zookeepers": partial(roaming, layout="jjo", kills=4),
-}
-
-
-def passes(name):
-    started = time.monotonic()
-    with Scope("failover") as scope:
-        try:
-            summary = SCENARIOS[name](scope)
-        except (AssertionError, OSError, RuntimeError) as error:
-            traceback.print_exc()
-            scope.print_logs()
-            print(f"FAIL {name}: {error!r}", flush=True)
-            return False
-    print(f"ok {name}: {summary} ({time.monotonic() - started:.1f} s)", flush=True)
-    return True
-
-
-if __name__ == "__main__":
-    logging.disable()
-    os.environ["SERVER_JVMFLAGS"] = QUICK_JVM
-    signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))
-    names = sys.argv[1:] or (SCENARIOS if FULL else ["followers"])
-    if not set(names) <= set(SCENARIOS):
-        sys.exit(f"unknown scenario; choose from {', '.join(SCENARIOS)}")
-    results = [passes(name) for name in names]
-    sys.exit(not all(results))
+    load.check_writes(servers)

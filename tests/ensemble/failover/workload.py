@@ -13,36 +13,38 @@ It prints `PARENT REQUEST RESULT`, `PARENT event`, `disconnected` and finally `s
 """
 
 import contextlib
+import functools
 import itertools
-import os
 import sys
-import time
 from pathlib import Path
 
 from kazoo.client import KazooClient
-from launcher import HOST, QUICK_JVM, TIMEOUT, Process
 
-BUILD = Path(os.environ["FAILOVER_BUILD"])
-JAVA = ["java", *QUICK_JVM.split(), "-cp", f"{BUILD}:{BUILD.parent}/curator/lib/*"]
-PROGRAMS = {
-    "java": [*JAVA, "Client"],
-    "kazoo": [sys.executable, Path(__file__).with_name("client.py")],
-    "c": [BUILD / "c"],
-    "go": [BUILD / "go"],
-}
-PARENTS = {name: [f"/load/{name}{n}" for n in range(4 if name == "go" else 1)] for name in PROGRAMS}
+from harness import builds
+from harness.checks import TIMEOUT, wait
+from harness.launcher import QUICK_JVM, Process, connect_string
+
+HERE = Path(__file__).parent
+PARENTS = {name: [f"/load/{name}{n}" for n in range(4 if name == "go" else 1)] for name in ("java", "kazoo", "c", "go")}
 BAD_VERSION = "error -103"
 
 
-def wait(what, condition):
-    deadline = time.monotonic() + TIMEOUT
-    while not condition():
-        assert time.monotonic() < deadline, f"timed out waiting for {what}"
-        time.sleep(0.01)
+def java(name):
+    return ["java", *QUICK_JVM.split(), *builds.java(HERE / f"{name}.java", builds.curator_classpath())]
+
+
+@functools.cache
+def programs():
+    return {
+        "java": java("Client"),
+        "kazoo": [sys.executable, HERE / "client.py"],
+        "c": [builds.c(HERE / "client.c", "-DTHREADED", "-lzookeeper_mt", "-lpthread")],
+        "go": [builds.go(HERE / "client.go")],
+    }
 
 
 def address(*servers):
-    return ",".join(f"{HOST}:{server.port}" for server in servers)
+    return connect_string(servers)
 
 
 @contextlib.contextmanager
@@ -94,12 +96,12 @@ class Workload:
             for parent in itertools.chain(*PARENTS.values()):
                 zk.create(parent, makepath=True)
                 zk.create(f"{parent}-value")
-        self.recipes = Client(scope, "curator", [*JAVA, "Recipes", hosts[0], hosts[-1]])
+        self.recipes = Client(scope, "curator", [*java("Recipes"), hosts[0], hosts[-1]])
         self.recipes.wait("started")
         self.recipes.wait("latch acquired")
         self.clients = [
             Client(scope, name, [*program, host, *PARENTS[name]])
-            for (name, program), host in zip(PROGRAMS.items(), itertools.cycle(hosts))
+            for (name, program), host in zip(programs().items(), itertools.cycle(hosts))
         ]
         self.wait_for_progress()
 
@@ -135,7 +137,6 @@ class Workload:
         self.check_watches(servers[0], rounds)
         latch = [line for line in self.recipes.lines() if line.startswith("latch")]
         assert latch == ["latch acquired"], f"the latch changed hands: {latch}"
-        return f"{6 * sum(rounds.values())} requests"
 
     def check_watches(self, server, rounds):
         with session(server) as zk:
@@ -158,7 +159,6 @@ class Workload:
                 for client in self.clients:
                     for parent in PARENTS[client.name]:
                         check_stored(zk, parent, client.responses(parent))
-        return f"disconnected: {', '.join(self.disconnected()) or 'none'}"
 
 
 def undisturbed_responses(parent):

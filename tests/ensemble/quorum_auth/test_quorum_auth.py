@@ -1,25 +1,23 @@
-#!/usr/bin/env python3
-"""run [FILTER...]: SASL and TLS in ensembles of $OXKEEPER_BIN and ZooKeeper 3.9.5, under load from the Java client."""
+"""SASL and TLS in ensembles of Oxkeeper and ZooKeeper 3.9.5, under load from the Java client."""
 
 import contextlib
-import importlib
 import pathlib
 import select
-import shutil
 import signal
 import subprocess
-import sys
-import traceback
 
-TESTS = pathlib.Path(__file__).resolve().parents[1]
-sys.dont_write_bytecode = True
-sys.path.append(str(TESTS / "admin"))
-harness = importlib.import_module("harness")
+import pytest
 
-OURS, JAVA, KDC = harness.OXKEEPER, harness.ZOOKEEPER, TESTS / "sasl/kdc"
+from harness.admin import Server
+from harness.checks import TIMEOUT, equal, wait
+from harness.environment import KDC, OXKEEPER, ZOOKEEPER
+from harness.launcher import QUICK_JVM
+from harness.ports import HOST
+
+TESTS = pathlib.Path(__file__).resolve().parents[2]
 STEPS = [f"quorum.auth.{key}=true" for key in ("enableSasl", "learnerRequireSasl", "serverRequireSasl")]
 STORES = TESTS.parent / "crates/oxkeeper-tls/tests/stores"
-JVM = harness.QUICK_JVM.split()
+JVM = QUICK_JVM.split()
 PRINCIPALS = {
     "QuorumServer": "zookeeper/localhost",
     "QuorumLearner": "zookeeper/localhost",
@@ -27,6 +25,7 @@ PRINCIPALS = {
     "Client": "app",
     "Stranger": "zookeeper/elsewhere",
 }
+MECHANISMS = [pytest.param("kerberos", marks=pytest.mark.needs("kdc")), "digest"]
 
 
 def security_flags(scope, mechanism):
@@ -58,9 +57,9 @@ class Ensemble:
             "sessionRequireClientSASLAuth=true",
             "serverCnxnFactory=org.apache.zookeeper.server.NettyServerCnxnFactory",
             "quorum.auth.kerberos.servicePrincipal=zookeeper/_HOST",
-            f"secureClientPortAddress={harness.HOST}",
+            f"secureClientPortAddress={HOST}",
         ]
-        self.servers = [harness.Server(scope, *common, *lines, program=p, myid=n) for n, p in enumerate(programs, 1)]
+        self.servers = [Server(scope, *common, *lines, program=p, myid=n) for n, p in enumerate(programs, 1)]
         for server in self.servers:
             server.lines += [f"secureClientPort={server.secure_port}", *(peer.member(host) for peer in self.servers)]
             self.start(server)
@@ -73,7 +72,7 @@ class Ensemble:
         """Waits until all other servers serve."""
         servers = [server for server in self.servers if server is not without]
         expected = ["follower"] * (len(servers) - 1) + ["leader"]
-        harness.wait("a leader", lambda: sorted(map(mode, servers)) == expected)
+        wait("a leader", lambda: sorted(map(mode, servers)) == expected)
         return next(server for server in servers if mode(server) == "leader")
 
     def restart(self, server, *lines, program=None):
@@ -87,20 +86,20 @@ class Ensemble:
         return leader
 
     def start_load(self):
-        classpath = subprocess.check_output([*JAVA, "--classpath"], text=True).strip()
+        classpath = subprocess.check_output([*ZOOKEEPER, "--classpath"], text=True).strip()
         command = [
             *("java", *JVM, *self.flags, "-cp", classpath, "-Dzookeeper.log.level=off"),
             f"-Dlogback.configurationFile={TESTS}/reference/logback.xml",
             "-Dzookeeper.client.secure=true",
             "-Dzookeeper.clientCnxnSocket=org.apache.zookeeper.ClientCnxnSocketNetty",
-            *(TESTS / "quorum-auth/Load.java", ",".join(f"localhost:{s.secure_port}" for s in self.servers), "app"),
+            *(pathlib.Path(__file__).with_name("Load.java"), ",".join(f"localhost:{s.secure_port}" for s in self.servers), "app"),
         ]
         self.load = self.scope.enter_context(subprocess.Popen(command, 0, stdin=subprocess.PIPE, stdout=subprocess.PIPE))
         self.scope.callback(self.load.kill)
         self.progress()
 
     def expect(self, word):
-        assert select.select([self.load.stdout], [], [], harness.TIMEOUT)[0], "the clients are stuck"
+        assert select.select([self.load.stdout], [], [], TIMEOUT)[0], "the clients are stuck"
         line = self.load.stdout.readline().decode().strip()
         assert line.startswith(word), line
         return line
@@ -119,20 +118,26 @@ def mode(server):
     return server.query("srvr").partition("Mode: ")[2].partition("\n")[0]
 
 
-def migration(scope, mechanism):
-    ensemble = Ensemble(scope, mechanism, [JAVA] * 3, "sslQuorum=true", *STEPS)
+@pytest.mark.full
+@pytest.mark.needs("javac", "zookeeper")
+@pytest.mark.parametrize("mechanism", MECHANISMS)
+def test_migration(scope, mechanism):
+    ensemble = Ensemble(scope, mechanism, [ZOOKEEPER] * 3, "sslQuorum=true", *STEPS)
     first, second, third = ensemble.servers
     ensemble.start_load()
-    harness.equal(ensemble.restart(first, program=OURS).program, JAVA)
-    if ensemble.restart(third, program=OURS) is second:
-        harness.equal(ensemble.restart(second).program, OURS)
-    ensemble.restart(second, program=OURS)
+    equal(ensemble.restart(first, program=OXKEEPER).program, ZOOKEEPER)
+    if ensemble.restart(third, program=OXKEEPER) is second:
+        equal(ensemble.restart(second).program, OXKEEPER)
+    ensemble.restart(second, program=OXKEEPER)
     ensemble.verify()
 
 
-def enablement(scope, mechanism):
+@pytest.mark.full
+@pytest.mark.needs("javac", "zookeeper")
+@pytest.mark.parametrize("mechanism", MECHANISMS)
+def test_enablement(scope, mechanism):
     """The lone server of its kind follows the other kind in every step, and has peers with both a lower and a higher ID."""
-    ensemble = Ensemble(scope, mechanism, [OURS, JAVA, OURS] if mechanism == "kerberos" else [JAVA, OURS, JAVA])
+    ensemble = Ensemble(scope, mechanism, [OXKEEPER, ZOOKEEPER, OXKEEPER] if mechanism == "kerberos" else [ZOOKEEPER, OXKEEPER, ZOOKEEPER])
     ensemble.start_load()
     for step in STEPS:
         for server in ensemble.servers:
@@ -140,9 +145,10 @@ def enablement(scope, mechanism):
     ensemble.verify()
 
 
-def authorisation(scope, mechanism):
+@pytest.mark.needs("kdc")
+def test_authorisation(scope):
     """CVE-2023-44981. The members are listed by address, so their principals depend on canonical names."""
-    ensemble = Ensemble(scope, mechanism, [OURS] * 3, "kerberos.canonicalizeHostNames=true", *STEPS, host=harness.HOST)
+    ensemble = Ensemble(scope, "kerberos", [OXKEEPER] * 3, "kerberos.canonicalizeHostNames=true", *STEPS, host=HOST)
     first, _, third = ensemble.servers
     for section in ("Client", "Stranger"):
         third.stop()
@@ -151,12 +157,13 @@ def authorisation(scope, mechanism):
         first.logs(f'"{PRINCIPALS[section]}@EXAMPLE.COM" is not NAME/HOST@REALM')
         third.logs("the server rejected our credentials")
         ensemble.leader(without=third)
-        harness.equal(mode(third), "")
+        equal(mode(third), "")
 
 
-def restore(scope, mechanism):
+@pytest.mark.needs("kdc")
+def test_restore(scope):
     lines = ["admin.enableServer=true", "sessionRequireClientSASLAuth=false", "sslQuorum=true"]
-    ensemble = Ensemble(scope, mechanism, [OURS] * 3, *lines, *STEPS)
+    ensemble = Ensemble(scope, "kerberos", [OXKEEPER] * 3, *lines, *STEPS)
     first = ensemble.servers[0]
     first.client().create("/kept")
     snapshot = first.snapshot()
@@ -166,35 +173,4 @@ def restore(scope, mechanism):
     for server in ensemble.servers:
         server.logs("restored the uploaded snapshot")
     client = ensemble.leader().client()
-    harness.equal([client.exists("/kept"), client.exists("/dropped")], [True, False])
-
-
-def run(name, scenario, mechanism):
-    if mechanism == "kerberos" and subprocess.run([KDC, "available"], check=False).returncode:
-        print(f"skip {name}: needs krb5-kdc and krb5-admin-server")
-        return True
-    if scenario in (migration, enablement) and not shutil.which("javac"):
-        print(f"skip {name}: needs a JDK")
-        return True
-    with harness.Scope("quorum-auth") as scope:
-        try:
-            scenario(scope, mechanism)
-        except Exception as error:  # noqa: BLE001 - any error fails the test
-            print(f"FAIL {name}: {error}", flush=True)
-            traceback.print_tb(error.__traceback__)
-            scope.print_logs()
-            return False
-    print(f"ok {name}", flush=True)
-    return True
-
-
-signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))
-cases = [
-    ("authorisation", authorisation, ["kerberos"]),
-    ("restore", restore, ["kerberos"]),
-    ("migration", migration, ["kerberos", "digest"]),
-    ("enablement", enablement, ["kerberos", "digest"]),
-]
-named = {f"quorum-auth {name} {each}": (scenario, each) for name, scenario, mechanisms in cases for each in mechanisms}
-results = [run(name, *case) for name, case in named.items() if any(word in name for word in sys.argv[1:] or [""])]
-sys.exit(0 if all(results) else 1)
+    equal([client.exists("/kept"), client.exists("/dropped")], [True, False])

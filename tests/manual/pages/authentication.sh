@@ -1,6 +1,6 @@
 # shellcheck shell=bash disable=SC2154
 # Secures one server with passwords, then moves it to Kerberos and rotates its keytab.
-kdc=$repo/tests/sasl/kdc
+kdc=$repo/tests/server/sasl/kdc
 "$kdc" available || skip "krb5-kdc and krb5-admin-server are not installed"
 
 etc=$root/etc/oxkeeper

@@ -2,19 +2,9 @@
 
 import gzip
 
-from harness import (
-    HOST,
-    ROOT,
-    TIMEOUT,
-    Server,
-    certificate,
-    ensemble,
-    equal,
-    free_port,
-    start_all,
-    stores,
-    wait,
-)
+from harness.admin import ROOT, Server, certificate, ensemble, start_all, stores
+from harness.checks import TIMEOUT, equal, wait
+from harness.ports import HOST, free_port
 
 RESTORED = "restored the uploaded snapshot"
 
@@ -178,7 +168,7 @@ def test_seeding_keeps_the_membership(scope):
     source = start_all(ensemble(scope, 2, "reconfigEnabled=true\nskipACL=yes"))[0]
     # Gives the source's membership a higher version than the copy's.
     observer = f"server.3={HOST}:{free_port()}:{free_port()}:observer;{HOST}:{free_port()}"
-    equal(source.client().call(16, observer, -1, -1, b"\xff" * 8), 0)
+    equal(source.client().one((16, observer, -1, -1, b"\xff" * 8)), 0)
     snapshot = backup_then_write(source)
     unified = stores(certificate(scope, "member")) + "\nportUnification=true"
     for lines in ("reconfigEnabled=true", unified):

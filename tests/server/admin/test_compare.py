@@ -2,17 +2,14 @@
 
 import re
 
-from harness import (
-    OXKEEPER,
-    ROOT,
-    ZOOKEEPER,
-    Server,
-    digest,
-    ensemble,
-    equal,
-    start_all,
-    wait,
-)
+import pytest
+
+from harness.admin import ROOT, Server, digest, ensemble, start_all
+from harness.checks import equal, wait
+from harness.environment import OXKEEPER, ZOOKEEPER
+
+pytestmark = pytest.mark.needs("zookeeper")
+
 
 ALIASES = """conf config cons env envi gtmk icfg isro lsnp lead mntr obsr srvr stmk snap stat sysp wchs wchc wchp
     crst orst srst nonsense ruok/ stmk?traceMask=x stmk?traceMask=-7&traceMask=8 gtmk?after"""

@@ -2,20 +2,9 @@
 
 import ssl
 
-from harness import (
-    ROOT,
-    TIMEOUT,
-    Server,
-    certificate,
-    digest,
-    ensemble,
-    equal,
-    free_port,
-    start_all,
-    stores,
-    wait,
-)
-from test_http import PROMETHEUS, is_refused
+from harness.admin import PROMETHEUS, ROOT, Server, certificate, digest, ensemble, start_all, stores
+from harness.checks import TIMEOUT, equal, is_refused, wait
+from harness.ports import free_port
 
 
 def test_shed_connections(scope):
@@ -67,7 +56,7 @@ def test_incident_commands_use_only_the_forwarded_address(scope):
     server = Server(scope, "IPAuthenticationProvider.usexforwardedfor=true").start().ready()
     client = server.client()
     for path, address in (("/proxy", "127.0.0.1"), ("/caller", "192.0.2.1")):
-        equal(client.call(1, path, "", 1, 31, "ip", address, 0), 0)
+        equal(client.one((1, path, "", 1, 31, "ip", address, 0)), 0)
     client.protect_root((31, "digest", digest("root")))
     headers = {**ROOT, "X-Forwarded-For": "192.0.2.1"}
     server.command("owner?path=/caller", headers).expect(200)

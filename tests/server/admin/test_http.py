@@ -6,30 +6,11 @@ import shutil
 import socket
 import ssl
 
-from harness import (
-    BINARY,
-    HOST,
-    OXKEEPER,
-    TIMEOUT,
-    Client,
-    Server,
-    certificate,
-    ensemble,
-    equal,
-    free_port,
-    stores,
-    wait,
-)
-
-PROMETHEUS = f"metricsProvider.className=PrometheusMetricsProvider\nmetricsProvider.httpHost={HOST}"
-
-
-def is_refused(request):
-    try:
-        request()
-    except OSError:
-        return True
-    return False
+from harness import wire
+from harness.admin import PROMETHEUS, Server, certificate, ensemble, stores
+from harness.checks import TIMEOUT, equal, is_refused, wait
+from harness.environment import BINARY, OXKEEPER
+from harness.ports import HOST, free_port
 
 
 def test_probes_follow_the_quorum(scope):
@@ -147,7 +128,8 @@ def test_https_with_client_certificates(scope):
     server.tls.load_cert_chain(pem)
     equal(server.metric("unsuccessful_handshake"), 2)
     assert "max-age=86400" in server.command("ruok").headers["Strict-Transport-Security"]
-    client = Client(scope.enter_context(server.tls.wrap_socket(server.connect(secure), server_hostname=HOST)))
+    client = wire.Client(secure, tls=server.tls)
+    scope.callback(client.drop)
     client.protect_root((31, "x509", "CN=operator"))
     server.command("snapshot", {"Authorization": "x509"}).expect(200, "ZKSN")
     server.command("snapshot", {"Authorization": "ip"}).expect(403)

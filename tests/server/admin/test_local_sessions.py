@@ -1,6 +1,13 @@
 """Local sessions in ensembles of Oxkeeper and ZooKeeper, observed through each server's session metrics."""
 
-from harness import OXKEEPER, ZOOKEEPER, ensemble, equal, start_all, wait
+import pytest
+
+from harness.admin import ensemble, start_all
+from harness.checks import equal, wait
+from harness.environment import OXKEEPER, ZOOKEEPER
+
+pytestmark = pytest.mark.needs("zookeeper")
+
 
 CREATE, SYNC, CLOSE = 1, 9, -11
 EPHEMERAL_ON_LOCAL_SESSION = -120
@@ -25,10 +32,10 @@ def exercise(scope, *programs):
         for server in servers:
             client = server.client()
             client.create(f"/{server.port}")
-            equal((client.call(SYNC, "/"), sessions(server)), (0, (1, 0)))
-            error = client.call(CREATE, "/ephemeral", "", 1, 31, "world", "anyone", 1)
+            equal((client.one((SYNC, "/")), sessions(server)), (0, (1, 0)))
+            error = client.one((CREATE, "/ephemeral", "", 1, 31, "world", "anyone", 1))
             equal((error, sessions(server)), (0, (0, 1)) if upgrading else (EPHEMERAL_ON_LOCAL_SESSION, (1, 0)))
-            equal(client.call(CLOSE), 0)
+            equal(client.one((CLOSE,)), 0)
             wait("the session's end", lambda server=server: sessions(server) == (0, 0))
         for server in servers:
             equal(server.metric("digest_mismatches_count"), 0)

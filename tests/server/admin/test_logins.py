@@ -4,20 +4,10 @@ import json
 import ssl
 import subprocess
 
-from harness import (
-    HOST,
-    OXKEEPER,
-    ROOT,
-    Server,
-    certificate,
-    digest,
-    ensemble,
-    equal,
-    free_port,
-    start_all,
-    stores,
-    wait,
-)
+from harness.admin import ROOT, Server, certificate, digest, ensemble, start_all, stores
+from harness.checks import equal, wait
+from harness.environment import OXKEEPER
+from harness.ports import HOST, free_port
 
 IP = {"Authorization": "ip"}
 NO_BACKUPS = "admin.snapshot.enabled=false\nadmin.restore.enabled=false"

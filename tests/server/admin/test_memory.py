@@ -1,15 +1,17 @@
 """Clients that claim or hold more memory than the server has."""
 
 import gzip
-import os
 import pathlib
 import re
 import select
 import socket
 
-from harness import HOST, OXKEEPER, TIMEOUT, Server, equal, jute, wait
+from harness.admin import Server
+from harness.checks import TIMEOUT, equal, wait
+from harness.environment import FULL, OXKEEPER
+from harness.ports import HOST
+from harness.wire import jute
 
-FULL = os.environ.get("TEST_FULL") == "yes"
 MIB = 1 << 20
 # 1 GiB of address space. Each thread takes some, so their number is fixed.
 CAPPED = ["sh", "-c", f'ulimit -v {MIB} && exec "$@"', "sh", *OXKEEPER, "-Dzookeeper.nio.numSelectorThreads=2"]

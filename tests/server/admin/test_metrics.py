@@ -4,9 +4,15 @@ import pathlib
 import re
 import subprocess
 
-from harness import certificate, ensemble, equal, start_all, stores
+import pytest
 
-RECORDED = pathlib.Path(__file__).resolve().parents[2] / "crates/oxkeeper-server/tests/prometheus-3.9.5.txt"
+from harness.admin import certificate, ensemble, start_all, stores
+from harness.checks import equal
+
+pytestmark = pytest.mark.needs("promtool")
+
+
+RECORDED = pathlib.Path(__file__).resolve().parents[3] / "crates/oxkeeper-server/tests/prometheus-3.9.5.txt"
 NAME_STYLE = re.compile(r'should have "_total" suffix|should not have "_count" suffix|abbreviated units')
 
 

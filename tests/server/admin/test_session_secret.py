@@ -1,8 +1,11 @@
 """sessionSecretFile and its rollout."""
 
-import struct
 
-from harness import TIMEOUT, Server, ensemble, equal, start_all, wait
+import pytest
+
+from harness import wire
+from harness.admin import Server, ensemble, start_all
+from harness.checks import TIMEOUT, equal, wait
 
 SECRET = "hunter2-" * 4
 
@@ -13,14 +16,11 @@ def test_rolling_restarts_keep_a_session(scope):
     servers = start_all(ensemble(scope, 3))
     client = servers[0].client()
     client.create("/ephemeral", ephemeral=True)
-    session, computable = client.session, client.password
+    original = client
 
     def resume(server):
         nonlocal client
-        try:
-            client = server.client(session, client.password)
-        except struct.error:  # closed during an election
-            return False
+        client = server.client(resume=client)
         return True
 
     for mode in ("accept", "issue", "require"):
@@ -32,9 +32,10 @@ def test_rolling_restarts_keep_a_session(scope):
             # To the restarted server, and on to one that may be a step behind.
             for target in (server, servers[(n + 1) % 3]):
                 wait("a connection", lambda target=target: resume(target))
-                equal(client.session, session)
+                equal(client.session, original.session)
     for server in servers:
-        equal(server.client(session, computable).session, 0)
+        with pytest.raises(wire.SessionExpired):
+            server.client(resume=original)
         assert SECRET not in (server.dir / "log").read_text()
     assert client.exists("/ephemeral")
 

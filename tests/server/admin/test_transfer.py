@@ -3,19 +3,12 @@
 import re
 import subprocess
 
-from harness import (
-    BINARY,
-    HOST,
-    ROOT,
-    TIMEOUT,
-    ZOOKEEPER,
-    Server,
-    digest,
-    ensemble,
-    equal,
-    start_all,
-    wait,
-)
+import pytest
+
+from harness.admin import ROOT, Server, digest, ensemble, start_all
+from harness.checks import TIMEOUT, equal, wait
+from harness.environment import BINARY, ZOOKEEPER
+from harness.ports import HOST
 
 
 def move(server, target, headers=ROOT):
@@ -149,5 +142,6 @@ def check_mixed_ensemble(scope, program):
     assert other.ready().client().exists("/kept")
 
 
+@pytest.mark.needs("zookeeper")
 def test_transfer_with_zookeeper(scope):
     check_mixed_ensemble(scope, ZOOKEEPER)

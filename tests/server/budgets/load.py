@@ -1,17 +1,17 @@
-"""A pipelining client, and the load that the tests put on servers."""
+"""The load that the tests put on servers."""
 
 import concurrent.futures
 import contextlib
 import itertools
-import socket
-import struct
 
-from harness import HOST, TIMEOUT, Client, ensemble, jute, start_all, wait
+from harness import wire
+from harness.admin import ensemble, start_all
+from harness.checks import wait
+from harness.ports import HOST
 
 REFUSED, QUOTA_EXCEEDED = -119, -125
 MIB = 1 << 20
 OPEN = (1, 31, "world", "anyone")
-PING_XID, EVENT_XID = -2, -1
 
 
 def create(path, size=0, acl=OPEN, flags=0):
@@ -38,42 +38,10 @@ def multi(*parts):
     return 14, *[field for op, *body in parts for field in (op, b"\0", -1, *body)], -1, b"\1", -1
 
 
-class Pipeline(Client):
-    def __init__(self, server, source=HOST, resume=None, timeout_ms=600000):
-        self.connection = server.scope.enter_context(socket.create_connection((HOST, server.port), TIMEOUT, (source, 0)))
-        self.connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-        self.input, self.xid, self.pings = self.connection.makefile("rb"), 0, 0
-        session, password = (resume.session, resume.password) if resume else (0, bytes(16))
-        self.send_frame(0, bytes(8), timeout_ms, struct.pack(">q", session), 16, password, b"\0")
-        self.session, self.password = struct.unpack_from(">q4x16s", self.receive(), 8)
-
-    def send_frame(self, *fields):
-        frame = jute(*fields)
-        self.connection.sendall(jute(len(frame), frame))
-
-    def receive(self):
-        if len(length := self.input.read(4)) < 4:
-            raise ConnectionResetError
-        return self.input.read(*struct.unpack(">i", length))
-
-    def send(self, requests):
-        frames = [jute(1, *request) for request in requests]
-        self.connection.sendall(b"".join(jute(len(frame), frame) for frame in frames))
-        return len(frames)
-
-    def result(self):
-        while True:
-            xid, error = struct.unpack_from(">i8xi", self.receive())
-            self.pings += xid == PING_XID
-            if xid not in (PING_XID, EVENT_XID):
-                return error
-
-    def run(self, requests):
-        """The error codes."""
-        return [self.result() for _ in range(self.send(requests))]
-
-    def one(self, request):
-        return self.run([request])[0]
+class Pipeline(wire.Client):
+    def __init__(self, server, source=HOST, **options):
+        super().__init__(server.port, source=source, **options)
+        server.scope.callback(self.drop)
 
     def until_refused(self, request_of, batch, code=REFUSED):
         """Returns the number of the first request that was refused."""
@@ -89,10 +57,6 @@ class Pipeline(Client):
         except ConnectionError:
             return True
         return False
-
-    def drop(self):
-        self.input.close()
-        self.connection.close()
 
 
 def trio(scope, *lines):

@@ -5,19 +5,13 @@ import re
 import resource
 import subprocess
 
-from harness import (
-    BINARY,
-    ROOT,
-    Server,
-    digest,
-    ensemble,
-    equal,
-    free_port,
-    jute,
-    start_all,
-    wait,
-)
-from load import (
+from harness.admin import PROMETHEUS, ROOT, Server, digest, ensemble, start_all
+from harness.checks import equal, wait
+from harness.environment import BINARY
+from harness.ports import free_port
+from harness.wire import jute
+
+from .load import (
     MIB,
     QUOTA_EXCEEDED,
     REFUSED,
@@ -33,7 +27,6 @@ from load import (
     trio,
     watch,
 )
-from test_http import PROMETHEUS
 
 LIMIT_MIB = 128
 LIMITED = f"memoryLimitInMb={LIMIT_MIB}\nmaxClientCnxns=0\nforceSync=no\nDigestAuthenticationProvider.superDigest={digest('root')}"
@@ -137,7 +130,7 @@ def test_clients_that_do_not_read_or_finish_are_closed(scope):
         hoarder.send([get("/large")] * 20)
     for hoarder in hoarders[100:]:
         with ignoring_close():
-            hoarder.connection.sendall(jute(1_000_000, bytes(999_999)))
+            hoarder.socket.sendall(jute(1_000_000, bytes(999_999)))
     server.logs("memory is short")
     assert metric(server, "oxkeeper_memory_buffered_bytes") > 0
     equal(client.run([get("/"), put("/0", 1)]), [0, 0])

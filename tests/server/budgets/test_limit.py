@@ -4,8 +4,12 @@ import json
 import subprocess
 import time
 
-from harness import BINARY, HOST, ROOT, Server, digest, equal, wait
-from load import Pipeline, by_role, create, get, put, trio
+from harness.admin import ROOT, Server, digest
+from harness.checks import equal, wait
+from harness.environment import BINARY
+from harness.ports import HOST
+
+from .load import Pipeline, by_role, create, get, put, trio
 
 PING = (11,)
 OTHER = "127.0.0.2"

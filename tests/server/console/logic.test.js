@@ -2,11 +2,11 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { codecFor, jsonTokens } from "../../crates/oxkeeper-server/console/data.js";
-import { diff } from "../../crates/oxkeeper-server/console/diff.js";
-import { commitRate, quantile } from "../../crates/oxkeeper-server/console/ensemble.js";
-import { printable } from "../../crates/oxkeeper-server/console/format.js";
-import { health, monitor } from "../../crates/oxkeeper-server/console/health.js";
+import { codecFor, jsonTokens } from "../../../crates/oxkeeper-server/console/data.js";
+import { diff } from "../../../crates/oxkeeper-server/console/diff.js";
+import { commitRate, quantile } from "../../../crates/oxkeeper-server/console/ensemble.js";
+import { printable } from "../../../crates/oxkeeper-server/console/format.js";
+import { health, monitor } from "../../../crates/oxkeeper-server/console/health.js";
 
 test("the editor keeps every byte", () => {
   const cases = [

@@ -10,7 +10,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { fileURLToPath } from "node:url";
 import { digest } from "./client.js";
 
-export const ROOT = resolve(fileURLToPath(import.meta.url), "../../..");
+export const ROOT = resolve(fileURLToPath(import.meta.url), "../../../..");
 export const WORK = mkdtempSync(`${tmpdir()}/oxkeeper-`);
 export const PATIENCE_MS = 60_000;
 export const OXKEEPER = [resolve(ROOT, process.env.OXKEEPER_BIN ?? "target/release/oxkeeper"), "server"];

@@ -1,25 +1,24 @@
-"""Servers, a minimal client and a Prometheus, all on loopback."""
+"""Servers and a Prometheus, all on loopback."""
 
 import ctypes
 import json
 import os
 import re
-import socket
-import struct
+import resource
 import subprocess
 import sys
 import time
 import urllib.parse
 import urllib.request
-from pathlib import Path
 
-sys.path.append(str(Path(__file__).resolve().parents[2] / "bench"))
-import launcher
+from harness import launcher, wire
+from harness.checks import TIMEOUT
+from harness.environment import OXKEEPER
+from harness.ports import free_port
 
 REPO = launcher.ROOT
 RULES = (REPO / "packaging/monitoring/alerts.yml").read_text()
 GUIDE = (REPO / "docs/guide/monitoring.md").read_text()
-TIMEOUT = 120
 PR_SET_PTRACER = 0x59616D61
 HTTP = urllib.request.build_opener(urllib.request.ProxyHandler({}))
 
@@ -30,7 +29,7 @@ def eventually(check):
     while True:
         try:
             return check()
-        except (AssertionError, OSError):
+        except (AssertionError, OSError, wire.RequestFailed):
             if time.monotonic() > deadline:
                 raise
         time.sleep(0.2)
@@ -41,17 +40,19 @@ def fetch(port, path):
         return response.read().decode()
 
 
-def allow_tracing():
-    """Lets the test's strace attach without root where Yama restricts ptrace."""
+def prepare_process():
+    """Sets a descriptor limit that a test can approach."""
+    resource.setrlimit(resource.RLIMIT_NOFILE, (1024, 1024))
+    # Lets the test's strace attach without root where Yama restricts ptrace.
     ctypes.CDLL(None).prctl(PR_SET_PTRACER, ctypes.c_ulong(os.getppid()), 0, 0, 0)
 
 
 class Server(launcher.Server):
-    def __init__(self, scope, binary, myid):
-        super().__init__(scope, program=[binary, "server"], myid=myid)
-        self.metrics = launcher.free_port()
+    def __init__(self, scope, myid):
+        super().__init__(scope, program=OXKEEPER, myid=myid)
+        self.metrics = free_port()
         self.instance = f"127.0.0.1:{self.metrics}"
-        self.popen_options["preexec_fn"] = allow_tracing
+        self.popen_options["preexec_fn"] = prepare_process
         self.issue_certificate(days=90)
         # The long syncLimit keeps a paused follower in the quorum until the test resumes it.
         self.lines.append(f"""\
@@ -79,50 +80,11 @@ metricsProvider.httpPort={self.metrics}""")
         (self.dir / "new.pem").replace(self.dir / "server.pem")
 
 
-def sized(data):
-    return struct.pack(">i", len(data)) + data
-
-
-class Session:
-    """A client that sends no pings and, unlike a library, can vanish without closing its session."""
-
-    def __init__(self, server, timeout_ms=600_000):
-        with socket.create_connection(("127.0.0.1", server.port), TIMEOUT) as connection:
-            self.stream = connection.makefile("rwb")
-        self.exchange(struct.pack(">iqiq", 0, 0, timeout_ms, 0) + sized(bytes(16)))
-
-    def exchange(self, packet):
-        self.stream.write(sized(packet))
-        self.stream.flush()
-        response = self.stream.read(int.from_bytes(self.stream.read(4), "big"))
-        if len(response) < 16:
-            raise ConnectionError("the server closed the connection")
-        return response
-
-    def request(self, opcode, body=b""):
-        _, _, error = struct.unpack_from(">iqi", self.exchange(struct.pack(">ii", 1, opcode) + body))
-        assert error == 0, f"operation {opcode} failed with {error}"
-
-    def create_ephemeral(self, path, data=b"data"):
-        open_acl = struct.pack(">ii", 1, 31) + sized(b"world") + sized(b"anyone")
-        self.request(1, sized(path) + sized(data) + open_acl + struct.pack(">i", 1))
-
-    def get(self, path):
-        self.request(4, sized(path) + b"\0")
-
-    def abandon(self):
-        self.stream.close()
-
-    def close(self):
-        self.request(-11)
-        self.stream.close()
-
-
 class Exporter(launcher.Process):
     """Stands in for the node exporter's textfile collector."""
 
     def __init__(self, scope):
-        port = launcher.free_port()
+        port = free_port()
         super().__init__(scope, "exporter", [sys.executable, "-m", "http.server", "--bind=127.0.0.1", str(port)])
         self.instance, self.file = f"127.0.0.1:{port}", self.dir / "metrics.txt"
         self.file.touch()
@@ -130,7 +92,7 @@ class Exporter(launcher.Process):
 
 class Prometheus(launcher.Process):
     def __init__(self, scope, servers, exporter):
-        port = launcher.free_port()
+        port = free_port()
         options = ["--config.file=prometheus.yml", "--storage.tsdb.path=data", f"--web.listen-address=127.0.0.1:{port}"]
         super().__init__(scope, "prometheus", ["prometheus", *options])
         self.port, self.exporter = port, exporter

@@ -1,5 +1,5 @@
-# promtool tests for what scenarios.py cannot show: the real durations, and near misses. One sample per minute.
-rule_files: [../../packaging/monitoring/alerts.yml]
+# promtool tests for what test_monitoring.py cannot show: the real durations, and near misses. One sample per minute.
+rule_files: [../../../packaging/monitoring/alerts.yml]
 tests:
   - name: routine events and other programs never alert
     interval: 1m

@@ -1,32 +1,29 @@
-"""scenarios.py BINARY: checks the dashboard and the alert rules against a real ensemble with real faults.
+"""Checks the dashboard and the alert rules against a real ensemble with real faults.
 
 Each fault lasts until exactly the expected alerts fire, and each recovery until all are silent, so a slow machine only takes longer.
+The tests share one ensemble, and the last one needs the others to have run.
 """
 
 import json
 import math
 import os
 import re
-import resource
 import signal
 import subprocess
-import sys
 import uuid
 from contextlib import contextmanager
 from pathlib import Path
 
-from harness import (
-    GUIDE,
-    REPO,
-    RULES,
-    Exporter,
-    Prometheus,
-    Server,
-    Session,
-    eventually,
-    fetch,
-    launcher,
-)
+import pytest
+
+from harness import wire
+from harness.launcher import Scope
+from harness.wire import Client
+
+from .processes import GUIDE, REPO, RULES, Exporter, Prometheus, Server, eventually, fetch
+
+pytestmark = pytest.mark.needs("prometheus", "promtool", "strace", "openssl")
+
 
 
 class Ensemble:
@@ -34,9 +31,9 @@ class Ensemble:
         self.servers, self.prometheus, self.fired = servers, prometheus, set()
 
     def traffic(self):
-        session, path = Session(self.leader), f"/zookeeper/{uuid.uuid4()}".encode()
-        session.create_ephemeral(path)
-        session.get(path)
+        session, path = Client(self.leader.port), f"/zookeeper/{uuid.uuid4()}"
+        session.create(path, "data", ephemeral=True)
+        session.call(wire.get_data(path))
         session.close()
 
     def check_healthy(self):
@@ -85,7 +82,36 @@ class Ensemble:
             self.fired.add(f"Oxkeeper{name}")
 
 
-def dashboard_queries_return_numbers(e):
+@pytest.fixture(scope="module")
+def ensemble():
+    # In memory, because a host with a slow disk would rightly alert.
+    with Scope("monitoring", parent="/dev/shm") as scope:
+        servers = [Server(scope, myid) for myid in (1, 2, 3)]
+        prometheus = Prometheus(scope, servers, Exporter(scope))
+        for server in servers:
+            server.configure(*(peer.member() for peer in servers))
+        for process in scope.processes:
+            process.start()
+
+        ensemble = Ensemble(servers, prometheus)
+        eventually(ensemble.check_healthy)
+        yield ensemble
+
+
+@pytest.fixture
+def e(ensemble):
+    """The ensemble, which must be healthy again after the test."""
+    yield ensemble
+
+    ensemble.prometheus.scope.print_logs()
+    eventually(ensemble.check_healthy)
+
+
+def test_thresholds_and_durations():
+    subprocess.run(["promtool", "test", "rules", Path(__file__).with_name("rules.yml")], check=True)
+
+
+def test_dashboard_queries_return_numbers(e):
     dashboard = json.loads((REPO / "packaging/monitoring/dashboard.json").read_text())
     values = {"__rate_interval": "1m"}
 
@@ -108,7 +134,7 @@ def dashboard_queries_return_numbers(e):
     eventually(check)
 
 
-def zookeeper_dashboard_names_have_series(e):
+def test_zookeeper_dashboard_names_have_series(e):
     names = re.sub("#.*", "", Path(__file__).with_name("zookeeper-names").read_text()).split()
 
     def check():
@@ -118,7 +144,7 @@ def zookeeper_dashboard_names_have_series(e):
     eventually(check)
 
 
-def paused_follower(e):
+def test_paused_follower(e):
     e.follower.process.send_signal(signal.SIGSTOP)
     alerts = e.expect(e.traffic, FollowerLagging=[e.leader], ServerDown=[e.follower])
     assert str(e.follower.myid) in [alert["labels"].get("server") for alert in alerts], "the alert names another follower"
@@ -141,58 +167,58 @@ def faulty_disk(server, fault, thread=None, calls="fdatasync,pwrite64"):
             strace.terminate()
 
 
-def slow_disk(e):
+def test_slow_disk(e):
     with faulty_disk(e.leader, "delay_enter=300ms"):
         e.expect(e.traffic, SlowDisk=[e.leader])
 
 
-def hung_disk(e):
+def test_hung_disk(e):
     with faulty_disk(e.follower, "delay_enter=600s"):
         e.expect(e.traffic, SlowDisk=[e.follower], FollowerLagging=[e.leader])
 
 
-def vanishing_clients(e):
+def test_vanishing_clients(e):
     def vanish():
         for _ in range(20):
-            Session(e.follower, timeout_ms=1000).abandon()
+            Client(e.follower.port, timeout_ms=1000).drop()
 
     e.expect(vanish, MassSessionExpiry=[e.leader])
 
 
-def full_log_disk(e):
+def test_full_log_disk(e):
     with faulty_disk(e.follower, "error=ENOSPC", thread="disk", calls="fallocate"):
         e.expect(e.traffic, DiskFull=[e.follower], SlowDisk=[e.follower], FollowerLagging=[e.leader])
 
 
-def full_snapshot_disk(e):
+def test_full_snapshot_disk(e):
     with faulty_disk(e.follower, "error=ENOSPC", thread="snapshot"):
         e.expect(e.traffic, SnapshotsFailing=[e.follower])
 
 
-def growing_tree(e):
-    session = Session(e.leader)
+def test_growing_tree(e):
+    session = Client(e.leader.port)
     for number in range(32):
-        session.create_ephemeral(b"/large-%d" % number, bytes(500_000))
+        session.call(wire.create(f"/large-{number}", bytes(500_000), ephemeral=True))
     e.expect(e.traffic, MemoryLow=e.servers)
     session.close()
 
 
-def leaked_connections(e):
+def test_leaked_connections(e):
     pid = e.follower.process.pid
     # The alert must fire while the server still accepts clients.
-    sessions = [Session(e.follower) for _ in range(580 - len(os.listdir(f"/proc/{pid}/fd")))]
+    sessions = [Client(e.follower.port) for _ in range(580 - len(os.listdir(f"/proc/{pid}/fd")))]
     e.expect(e.traffic, DescriptorsLow=[e.follower])
-    for session in [Session(e.follower), *sessions]:
+    for session in [Client(e.follower.port), *sessions]:
         session.close()
 
 
-def expiring_certificate(e):
+def test_expiring_certificate(e):
     e.follower.issue_certificate(days=13)
     e.expect(e.traffic, CertificateExpiring=[e.follower])
     e.follower.issue_certificate(days=15)
 
 
-def stopped_backup(e):
+def test_stopped_backup(e):
     exporter = e.prometheus.exporter
     backup = ["backup", "--timeout=60s", "--metrics-file", exporter.file, e.leader.dir / "zoo.cfg", exporter.dir / "archive"]
     subprocess.run([e.leader.program[0], *backup], check=True, capture_output=True)
@@ -200,7 +226,7 @@ def stopped_backup(e):
     exporter.file.write_text("")
 
 
-def lost_follower_quorum_and_files(e):
+def test_lost_follower_quorum_and_files(e):
     e.follower.stop()
     e.expect(e.traffic, ServerDown=[e.follower], FollowerMissing=[e.leader])
     e.leader.stop()
@@ -219,12 +245,12 @@ def run_standalone(server):
     original = config.read_text()
     config.write_text(re.sub(r"(?m)^(server\.|metricsProvider).*\n", "", original))
     server.start()
-    eventually(lambda: Session(server)).create_ephemeral(b"/standalone")
+    eventually(lambda: Client(server.port)).create("/standalone", "data", ephemeral=True)
     server.stop()
     config.write_text(original)
 
 
-def foreign_volume(e):
+def test_foreign_volume(e):
     e.follower.stop()
     volumes = [e.follower.dir / name / "version-2" for name in ("data", "datalog")]
     for volume in volumes:
@@ -239,7 +265,7 @@ def foreign_volume(e):
     e.follower.start()
 
 
-def standalone_run(e):
+def test_standalone_run(e):
     def diverge():
         e.follower.stop()
         run_standalone(e.follower)
@@ -250,11 +276,11 @@ def standalone_run(e):
     e.expect_once(diverge, Diverged=e.follower, DataReplaced=e.follower)
 
 
-def two_lost_volumes(e):
+def test_two_lost_volumes(e):
     def lose():
         # A tree that never had a user's node has nothing to lose.
-        session = Session(e.leader)
-        session.create_ephemeral(b"/at-risk")
+        session = Client(e.leader.port)
+        session.create("/at-risk", "data", ephemeral=True)
         session.close()
         for server in (e.follower, e.other):
             server.stop()
@@ -266,59 +292,8 @@ def two_lost_volumes(e):
     e.expect_once(lose, PossibleDataLoss=e.leader)
 
 
-def every_alert_fired_and_is_documented(e):
+def test_every_alert_fired_and_is_documented(e):
     names = set(re.findall(r"- alert: (\w+)", RULES))
     assert e.fired == names, f"never fired: {names - e.fired}"
     documented = set(re.findall(r"`(Oxkeeper\w+)`", GUIDE))
     assert documented == names, f"monitoring.md and the rules differ in {documented ^ names}"
-
-
-SCENARIOS = [
-    dashboard_queries_return_numbers,
-    zookeeper_dashboard_names_have_series,
-    paused_follower,
-    slow_disk,
-    hung_disk,
-    vanishing_clients,
-    full_log_disk,
-    full_snapshot_disk,
-    growing_tree,
-    leaked_connections,
-    expiring_certificate,
-    stopped_backup,
-    foreign_volume,
-    standalone_run,
-    lost_follower_quorum_and_files,
-    two_lost_volumes,
-    every_alert_fired_and_is_documented,
-]
-
-
-def main(binary):
-    signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))
-    # The servers inherit it.
-    resource.setrlimit(resource.RLIMIT_NOFILE, (1024, 1024))
-    # In memory, because a host with a slow disk would rightly alert.
-    with launcher.Scope("monitoring", parent="/dev/shm") as scope:
-        servers = [Server(scope, binary, myid) for myid in (1, 2, 3)]
-        prometheus = Prometheus(scope, servers, Exporter(scope))
-        for server in servers:
-            server.configure(*(peer.member() for peer in servers))
-        for process in scope.processes:
-            process.start()
-        ensemble, name = Ensemble(servers, prometheus), "start"
-        try:
-            eventually(ensemble.check_healthy)
-            for scenario in SCENARIOS:
-                name = scenario.__name__.replace("_", " ")
-                scenario(ensemble)
-                eventually(ensemble.check_healthy)
-                print(f"ok monitoring: {name}")
-        except (AssertionError, OSError) as error:
-            scope.print_logs()
-            print(f"FAIL monitoring: {name}: {error}")
-            sys.exit(1)
-
-
-if __name__ == "__main__":
-    main(Path(sys.argv[1]).resolve())

@@ -1,12 +1,18 @@
-"""A KDC, servers with SASL, and a client that shows each SASL response. Builds on tests/admin/harness.py."""
+"""A KDC, servers with SASL, and a client that shows each SASL response."""
 
 import os
 import pathlib
 import struct
 import subprocess
 
-from harness import QUICK_JVM, TIMEOUT, Client, Server, equal, jute
+import pytest
 from puresasl.client import SASLClient
+
+from harness import wire
+from harness.admin import Server
+from harness.checks import TIMEOUT, equal
+from harness.environment import KDC, OXKEEPER
+from harness.launcher import QUICK_JVM
 
 HERE = pathlib.Path(__file__).resolve().parent
 PROVIDER = "authProvider.1=org.apache.zookeeper.server.auth.SASLAuthenticationProvider"
@@ -24,21 +30,23 @@ def output(*command, **options):
 
 
 class Kdc:
-    """Also points this process and its children at the realm."""
+    """Also points this process and its children at the realm, until the scope ends."""
 
     def __init__(self, scope):
         self.dir = scope.dir
-        scope.callback(output, HERE / "kdc", "stop", self.dir)
+        scope.callback(output, KDC, "stop", self.dir)
         keytabs = ["server=zookeeper/localhost", "numeric=zookeeper/127.0.0.1", "app=app/node1"]
-        output(HERE / "kdc", "start", self.dir, *keytabs)
-        os.environ.update(KRB5_CONFIG=str(self.dir / "krb5.conf"), KRB5CCNAME=f"FILE:{self.dir}/ccache")
+        output(KDC, "start", self.dir, *keytabs)
+        environment = scope.enter_context(pytest.MonkeyPatch.context())
+        environment.setenv("KRB5_CONFIG", str(self.dir / "krb5.conf"))
+        environment.setenv("KRB5CCNAME", f"FILE:{self.dir}/ccache")
         self.kinit()
 
     def kinit(self):
         output("kinit", "-kt", self.dir / "app.keytab", "app/node1")
 
     def admin(self, *arguments):
-        output(HERE / "kdc", "admin", self.dir, *arguments)
+        output(KDC, "admin", self.dir, *arguments)
 
     def module(self, keytab="server", principal="zookeeper/localhost"):
         options = f'keyTab="{self.dir}/{keytab}.keytab" principal="{principal}@EXAMPLE.COM"'
@@ -52,8 +60,8 @@ def launch(server, module, section="Server", flags=""):
     return server.start(SERVER_JVMFLAGS=f"{flags} {QUICK_JVM}", KRB5_CONFIG=os.devnull)
 
 
-def start(scope, module, *lines, **options):
-    server = Server(scope, "admin.enableServer=false", *lines, program=scope.program)
+def start(scope, module, *lines, program=OXKEEPER, **options):
+    server = Server(scope, "admin.enableServer=false", *lines, program=program)
     launch(server, module, **options).wait()
     return server
 
@@ -66,16 +74,11 @@ def ticket(host="localhost", **options):
     return SASLClient(host, "zookeeper", "GSSAPI", **options)
 
 
-class Session(Client):
+class Session(wire.Client):
     def __init__(self, server):
-        super().__init__(server.connect(server.port))
+        super().__init__(server.port)
+        server.scope.callback(self.drop)
         self.sent = []
-
-    def send(self, *fields):
-        self.connection.sendall(jute(len(jute(*fields)), *fields))
-
-    def receive(self):
-        return self.input.read(*struct.unpack(">i", self.input.read(4)))
 
     def token(self, token):
         """Returns the error code and the server's token."""
@@ -102,18 +105,14 @@ class Session(Client):
 
     def names(self):
         """The `sasl` IDs that whoAmI reports."""
-        rest, strings = self.exchange(1, 107)[20:], []
-        while rest:
-            end = 4 + int.from_bytes(rest[:4], "big")
-            strings.append(rest[4:end].decode())
-            rest = rest[end:]
+        strings = wire.strings(self.exchange(1, 107)[20:])
         return [name for scheme, name in zip(strings[::2], strings[1::2], strict=True) if scheme == "sasl"]
 
     def create_for(self, path, name):
-        equal(self.call(1, path, "", 1, 31, "sasl", name, 0), 0)
+        equal(self.one((1, path, "", 1, 31, "sasl", name, 0)), 0)
 
-    def read(self, path):
-        return self.call(4, path, b"\0")
+    def get(self, path):
+        return self.one((4, path, b"\0"))
 
     def expect_close(self):
         equal(self.input.read(), b"")

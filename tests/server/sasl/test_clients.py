@@ -1,29 +1,27 @@
 """Unmodified clients log in, and create a znode whose `auth` ACL shows the ID that they got."""
 
-import logging
 import os
 
-from fixtures import (
-    DIGEST_MODULE,
-    HERE,
-    KERBEROS_MODULE,
-    QUICK_JVM,
-    REQUIRED,
-    USERS,
-    output,
-    start,
-)
-from harness import TIMEOUT, ZOOKEEPER, equal, wait
+import pytest
 from kazoo.client import KazooClient
 from kazoo.security import CREATOR_ALL_ACL
+
+from harness.checks import TIMEOUT, equal, wait
+from harness.environment import ZOOKEEPER
+from harness.launcher import QUICK_JVM
+
+from .logins import DIGEST_MODULE, HERE, KERBEROS_MODULE, REQUIRED, USERS, output, start
+
+pytestmark = pytest.mark.needs("kdc")
 
 APP = "sasl:app/node1@EXAMPLE.COM"
 
 
-def test_java_client(scope):
+@pytest.mark.needs("javac", "zookeeper")
+def test_java_client(scope, kdc):
     digest = start(scope, USERS + ' user_zoë="pässword" user_иван="пароль"', REQUIRED)
-    kerberos = start(scope, scope.kdc.module(), REQUIRED)
-    account, keytab = DIGEST_MODULE + ' username="{}" password="{}"', scope.kdc.module("app", "app/node1")
+    kerberos = start(scope, kdc.module(), REQUIRED)
+    account, keytab = DIGEST_MODULE + ' username="{}" password="{}"', kdc.module("app", "app/node1")
     cases = [
         (digest, account.format("bob", "hunter-bob"), "sasl:bob"),
         (digest, account.format("zoë", "pässword"), "sasl:zoë"),
@@ -44,11 +42,10 @@ def test_java_client(scope):
     equal(results.read_text(encoding="utf-8").split(), [case[2] for case in cases])
 
 
-def test_kazoo_client(scope):
-    logging.disable()
+def test_kazoo_client(scope, kdc):
     digest = start(scope, USERS)
     # kazoo names the service after the address that it connected to.
-    kerberos = start(scope, scope.kdc.module("numeric", "zookeeper/127.0.0.1"))
+    kerberos = start(scope, kdc.module("numeric", "zookeeper/127.0.0.1"))
     bob = {"mechanism": "DIGEST-MD5", "username": "bob", "password": "hunter-bob"}
 
     def client(server, options):
@@ -67,10 +64,11 @@ def test_kazoo_client(scope):
         wait("kazoo to give up", lambda states=states: "AUTH_FAILED" in states)
 
 
-def slow_c_client(scope):
+@pytest.mark.full
+def test_c_client(scope, kdc):
     program = scope.dir / "log_in"
     output(HERE / "build-c-client", program)
-    digest, kerberos = start(scope, USERS, REQUIRED), start(scope, scope.kdc.module(), REQUIRED)
+    digest, kerberos = start(scope, USERS, REQUIRED), start(scope, kdc.module(), REQUIRED)
     (scope.dir / "password").write_text("hunter-bob")
     for server, arguments, expected in [
         (digest, "DIGEST-MD5 zk-sasl-md5 bob", "sasl:bob"),

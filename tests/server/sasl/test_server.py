@@ -9,7 +9,14 @@ import struct
 import subprocess
 import time
 
-from fixtures import (
+import pytest
+
+from harness.admin import Server, digest, ensemble
+from harness.checks import TIMEOUT, equal, wait
+from harness.environment import BINARY
+from harness.ports import free_port
+
+from .logins import (
     AUTH_FAILED,
     DIGEST_MODULE,
     KERBEROS_MODULE,
@@ -22,10 +29,11 @@ from fixtures import (
     start,
     ticket,
 )
-from harness import BINARY, TIMEOUT, Server, digest, ensemble, equal, free_port, wait
+
+pytestmark = pytest.mark.needs("kdc")
 
 
-def test_broken_settings_stop_the_start(scope):
+def test_broken_settings_stop_the_start(scope, kdc):
     for module, key, expected in [
         (f'{DIGEST_MODULE}\nuser_a="hunter', "", "jaas.conf line 3: a double quote is not closed"),
         (f"{DIGEST_MODULE}\n\nuser_a=my hunter", "", "jaas.conf line 4: expected ="),
@@ -35,9 +43,9 @@ def test_broken_settings_stop_the_start(scope):
         (USERS, "security.auth_to_local=RULE:", "invalid rule"),
         (USERS, "requireKerberosConfig=true\njava.security.krb5.conf=/dev/null", "no default_realm"),
         (f"{KERBEROS_MODULE} useTicketCache=true", "", "a server needs a keytab"),
-        (scope.kdc.module("gone"), "", "cannot read the keytab"),
-        (scope.kdc.module("app"), "", "cannot use zookeeper/localhost@EXAMPLE.COM"),
-        (scope.kdc.module(), "java.security.krb5.conf=gone", "cannot read java.security.krb5.conf"),
+        (kdc.module("gone"), "", "cannot read the keytab"),
+        (kdc.module("app"), "", "cannot use zookeeper/localhost@EXAMPLE.COM"),
+        (kdc.module(), "java.security.krb5.conf=gone", "cannot read java.security.krb5.conf"),
     ]:
         server = launch(Server(scope, key), module)
         equal(server.process.wait(TIMEOUT), 2)
@@ -49,12 +57,12 @@ def test_identities_reach_the_leader(scope):
     servers = [launch(server, USERS) for server in ensemble(scope, 3, REQUIRED)]
     for server in [server.ready() for server in servers]:
         bob, eve = (Session(server).log_in(password(user)) for user in ("bob", "eve"))
-        equal(bob.call(1, f"/{server.port}", "", 1, 31, "auth", "", 0), 0)
-        equal([session.call(5, f"/{server.port}", "x", -1) for session in (bob, eve)], [0, NO_AUTH])
+        equal(bob.one((1, f"/{server.port}", "", 1, 31, "auth", "", 0)), 0)
+        equal([session.one((5, f"/{server.port}", "x", -1)) for session in (bob, eve)], [0, NO_AUTH])
 
 
-def test_keytab_rotation(scope):
-    kdc, principal = scope.kdc, "zookeeper/rotating"
+def test_keytab_rotation(scope, kdc):
+    principal = "zookeeper/rotating"
     kdc.admin("addprinc", "-randkey", principal)
     kdc.admin("ktadd", "-k", kdc.dir / "rotating.keytab", principal)
     server = start(scope, kdc.module("rotating", principal))
@@ -66,32 +74,32 @@ def test_keytab_rotation(scope):
     equal(Session(server).log_in(ticket("rotating")).names(), before.names())
 
 
-def test_a_hanging_keytab_blocks_only_logins(scope):
-    keytab = shutil.copy(scope.kdc.dir / "server.keytab", scope.kdc.dir / "locked.keytab")
-    server = start(scope, scope.kdc.module("locked"))
+def test_a_hanging_keytab_blocks_only_logins(scope, kdc):
+    keytab = shutil.copy(kdc.dir / "server.keytab", kdc.dir / "locked.keytab")
+    server = start(scope, kdc.module("locked"))
     waiting = [Session(server) for _ in range(8)]
     # The Kerberos library waits for this lock.
     with open(keytab, "r+b") as locked:
         os.lockf(locked.fileno(), os.F_LOCK, 0)
         for session in waiting:
             token = ticket().process(None)
-            session.send(1, 102, len(token), token)
-            session.send(2, 4, "/", b"\0")
+            session.send_frame(1, 102, len(token), token)
+            session.send_frame(2, 4, "/", b"\0")
         for number in range(8):
             Session(server).create(f"/{number}")
-        equal(select.select([session.connection for session in waiting], [], [], 0)[0], [])
+        equal(select.select([session.socket for session in waiting], [], [], 0)[0], [])
     for session in waiting:
-        equal([struct.unpack_from(">i8xi", session.receive()) for _ in range(2)], [(1, 0), (2, 0)])
+        equal([struct.unpack_from(">i8xi", session.read_frame()) for _ in range(2)], [(1, 0), (2, 0)])
 
 
 def test_a_client_cannot_postpone_its_login(scope):
     server = start(scope, USERS, REQUIRED, "maxSessionTimeout=4000", "nio.sessionlessCnxnTimeout=1000")
 
     def stall():
-        with contextlib.suppress(OSError, struct.error):
+        with contextlib.suppress(OSError):
             session = Session(server)
             for _ in range(100):
-                session.call(100, 0, "ip", "")
+                session.one((100, 0, "ip", ""))
                 time.sleep(0.2)
         return "did not authenticate in time" in (server.dir / "log").read_text()
 
@@ -111,9 +119,9 @@ def test_no_secret_in_any_output(scope):
     flags = "-Dpw=hunter-dan -Dzookeeper.ssl.trustStore.password=hunter-flag"
     launch(server, USERS + ' user_dan="${pw}"', flags=flags).ready()
     dan = Session(server).log_in(password("dan"))
-    equal(dan.call(100, 0, "digest", "dan:hunter-digest"), 0)
+    equal(dan.one((100, 0, "digest", "dan:hunter-digest")), 0)
     dan.create_for("/audited", "dan")
-    equal(Session(server).call(100, 0, "sasl", "bob:hunter-bob"), AUTH_FAILED)
+    equal(Session(server).one((100, 0, "sasl", "bob:hunter-bob")), AUTH_FAILED)
     equal(Session(server).attempt(password("bob", "hunter-wrong")), AUTH_FAILED)
     equal(Session(server).attempt(password("x\nforged")), AUTH_FAILED)
     plain = Session(server)

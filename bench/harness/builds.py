@@ -1,0 +1,88 @@
+"""Builds the programs that tests run, under target/. Call these outside a Network, where downloads are possible."""
+
+import contextlib
+import fcntl
+import functools
+import os
+import subprocess
+from collections.abc import Iterator
+from pathlib import Path
+
+from harness.environment import ZOOKEEPER
+from harness.launcher import ROOT
+
+# Oxkeeper 0.1.2.
+PREVIOUS_RELEASE = "aefc8d4"
+
+
+@contextlib.contextmanager
+def locked(name: str) -> Iterator[Path]:
+    """A directory under target/ in which no concurrent test builds."""
+    directory = ROOT / "target" / name
+    directory.mkdir(parents=True, exist_ok=True)
+    with open(directory / "lock", "w") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        yield directory
+
+
+def is_stale(output: Path, source: Path) -> bool:
+    return not output.exists() or output.stat().st_mtime < source.stat().st_mtime
+
+
+@functools.cache
+def zookeeper_classpath() -> str:
+    return subprocess.check_output([*ZOOKEEPER, "--classpath"], text=True).strip()
+
+
+@functools.cache
+def curator_classpath() -> str:
+    with locked("clients/curator") as directory:
+        install = [str(ROOT / "tests/clients/curator/run"), "--install"]
+        if problem := subprocess.check_output(install, env=os.environ | {"ZK_BUILD": str(directory)}, text=True):
+            raise RuntimeError(problem.removeprefix("skip "))
+
+    return f"{directory}/lib/*"
+
+
+def java(source: Path, classpath: str) -> list[str]:
+    """Returns the arguments with which `java` runs the class."""
+    with locked(f"clients/{source.parent.name}") as directory:
+        if is_stale(directory / f"{source.stem}.class", source):
+            subprocess.run(["javac", "-nowarn", "-d", directory, "-cp", classpath, source], check=True)
+
+    return ["-cp", f"{directory}:{classpath}", source.stem]
+
+
+def go(source: Path) -> Path:
+    with locked(f"clients/{source.parent.name}") as directory:
+        output = directory / f"{source.stem}-go"
+        # The client suite's module pins the library's version.
+        subprocess.run(["go", "build", "-o", output, source], cwd=ROOT / "tests/clients/go-client", check=True)
+
+    return output
+
+
+def c(source: Path, *flags: str) -> Path:
+    with locked(f"clients/{source.parent.name}") as directory:
+        output = directory / source.stem
+        if is_stale(output, source):
+            subprocess.run(["cc", "-std=gnu11", "-Wall", "-Werror", "-O1", "-o", output, source, *flags], check=True)
+
+    return output
+
+
+@functools.cache
+def previous_release() -> Path:
+    """OXKEEPER_PREVIOUS_BIN, or a build from the repository's history."""
+    if given := os.environ.get("OXKEEPER_PREVIOUS_BIN"):
+        return Path(given).resolve(strict=True)
+
+    with locked(f"previous/{PREVIOUS_RELEASE}") as directory:
+        binary = directory / "target/debug/oxkeeper"
+        if not binary.exists():
+            archive = subprocess.check_output(["git", "archive", PREVIOUS_RELEASE], cwd=ROOT)
+            subprocess.run(["tar", "-x"], input=archive, cwd=directory, check=True)
+            build = ["cargo", "build", "--quiet", "--locked", "--package=oxkeeper", "--target-dir=target"]
+            subprocess.run(build, cwd=directory, check=True)
+
+    return binary

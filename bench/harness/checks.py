@@ -1,0 +1,38 @@
+"""Assertions, and waiting for conditions."""
+
+import contextlib
+import time
+from collections.abc import Callable
+from http.client import HTTPException
+
+TIMEOUT = 180
+
+
+def equal(actual: object, expected: object) -> None:
+    assert actual == expected, f"expected {expected!r}, got {actual!r}"
+
+
+def becomes_true(condition: Callable[[], object], timeout: float = TIMEOUT, interval: float = 0.2) -> bool:
+    """A connection error counts as false, because a server may be starting."""
+    deadline = time.monotonic() + timeout
+    while True:
+        with contextlib.suppress(OSError, HTTPException):
+            if condition():
+                return True
+
+        if time.monotonic() > deadline:
+            return False
+        time.sleep(interval)
+
+
+def wait(what: str, condition: Callable[[], object]) -> None:
+    if not becomes_true(condition, interval=0.05):
+        raise AssertionError(f"timed out waiting for {what}")
+
+
+def is_refused(request: Callable[[], object]) -> bool:
+    try:
+        request()
+    except OSError:
+        return True
+    return False
