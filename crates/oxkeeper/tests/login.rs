@@ -1,4 +1,4 @@
-//! SASL logins of both clients, the shell and the health check. `tests/sasl/login` adds Kerberos and ZooKeeper's server.
+//! SASL logins of both clients, the shell and the health check. `tests/server/sasl/login` adds Kerberos and ZooKeeper's server.
 
 use crate::processes::shell::{run, shell};
 use crate::processes::*;

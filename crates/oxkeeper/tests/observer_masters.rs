@@ -1,4 +1,4 @@
-//! Two voters and an observer that connects through the follower. `tests/modes/run` covers failover and ZooKeeper peers.
+//! Two voters and an observer that connects through the follower. `tests/ensemble/test_modes.py` covers failover and ZooKeeper peers.
 
 use crate::processes::*;
 use crate::quorum_sasl::{JAAS, STEPS};

@@ -1,4 +1,4 @@
-//! DIGEST-MD5 between servers. `tests/quorum-auth` covers Kerberos and ensembles mixed with ZooKeeper.
+//! DIGEST-MD5 between servers. `tests/ensemble/quorum_auth` covers Kerberos and ensembles mixed with ZooKeeper.
 
 use crate::processes::*;
 use oxkeeper_client::CreateMode;

@@ -1,4 +1,4 @@
-//! GSSAPI against a real KDC (`tests/sasl/kdc`). Skipped where MIT Kerberos is not installed.
+//! GSSAPI against a real KDC (`tests/server/sasl/kdc`). Skipped where MIT Kerberos is not installed.
 
 use super::*;
 use std::path::Path;
@@ -7,7 +7,7 @@ use std::process::Command;
 const SERVER: &str = "zookeeper/localhost";
 
 fn kdc(arguments: &[&str]) -> bool {
-    let script = concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/sasl/kdc");
+    let script = concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/server/sasl/kdc");
     Command::new(script).args(arguments).status().is_ok_and(|status| status.success())
 }
 

@@ -31,17 +31,17 @@ const MOVED_ELSEWHERE: &[(&str, &str)] = &[
     ("src/core/probe/quorum.rs", "quit_leading_due_to_disloyal_voter"),
     ("../oxkeeper/tests/observer_masters.rs", "om_commit_process_time_ms om_proposal_process_time_ms"),
     ("../oxkeeper/tests/full_disks.rs", "oxkeeper_disk_full oxkeeper_disk_free_bytes"),
-    ("../../tests/budgets/test_budget.py", "oxkeeper_memory_buffered_bytes"),
+    ("../../tests/server/budgets/test_budget.py", "oxkeeper_memory_buffered_bytes"),
     ("../oxkeeper/tests/mistakes.rs", "oxkeeper_history_info oxkeeper_foreign_messages_total"),
     ("../oxkeeper/tests/mistakes.rs", "oxkeeper_divergences_total oxkeeper_replaced_copies_total"),
     ("../oxkeeper/tests/routines.rs", "oxkeeper_possible_losses_total"),
     ("../oxkeeper/tests/local_sessions.rs", "local_sessions"),
     ("../oxkeeper/tests/scripted_leaders.rs", "digest_mismatches_count"),
-    ("../../tests/admin/test_transfer.py", "oxkeeper_leader_transfers_total"),
-    ("../../tests/failover/scenarios.py", "oxkeeper_leader_changes_total"),
-    ("../../tests/admin/test_http.py", "insecure_admin_count"),
-    ("../../tests/admin/test_backup.py", "restore_time restore_error_count"),
-    ("../../tests/admin/test_backup.py", "restore_rate_limited_count snapshot_rate_limited_count"),
+    ("../../tests/server/admin/test_transfer.py", "oxkeeper_leader_transfers_total"),
+    ("../../tests/ensemble/failover/test_failover.py", "oxkeeper_leader_changes_total"),
+    ("../../tests/server/admin/test_http.py", "insecure_admin_count"),
+    ("../../tests/server/admin/test_backup.py", "restore_time restore_error_count"),
+    ("../../tests/server/admin/test_backup.py", "restore_rate_limited_count snapshot_rate_limited_count"),
 ];
 
 type Moved = BTreeSet<String>;
