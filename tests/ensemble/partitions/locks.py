@@ -7,7 +7,6 @@ the ephemeral node /locks/NAME and stays idle. The program prints `NAME NANOSECO
 
 import contextlib
 import math
-import os
 import sys
 import threading
 import time
@@ -15,9 +14,12 @@ from dataclasses import dataclass
 from itertools import pairwise
 from pathlib import Path
 
-from ensemble import connect, connect_string, wait
+from kazoo.client import KazooClient
 from kazoo.exceptions import KazooException
-from launcher import QUICK_JVM, ROOT, Process
+
+from harness import builds
+from harness.checks import TIMEOUT, becomes_true
+from harness.launcher import QUICK_JVM, ROOT, Process, connect_string
 
 JAVA_OPTIONS = [
     *QUICK_JVM.split(),
@@ -26,10 +28,45 @@ JAVA_OPTIONS = [
     "-Dzookeeper.log.level=off",
     f"-Dlogback.configurationFile={ROOT}/tests/reference/logback.xml",
 ]
-PROGRAMS = {
-    "java": ["java", *JAVA_OPTIONS, "-cp", os.environ["HOLDER_CLASSPATH"], "Holder"],
-    "kazoo": [sys.executable, Path(__file__).with_name("holder.py")],
-}
+
+
+def holder_program(library):
+    if library == "kazoo":
+        return [sys.executable, Path(__file__).with_name("holder.py")]
+    return ["java", *JAVA_OPTIONS, *builds.java(Path(__file__).with_name("Holder.java"), builds.zookeeper_classpath())]
+
+
+def connect(servers, blocking=True):
+    """A session in the router's namespace, where no network fault applies."""
+    client = KazooClient(connect_string(servers), timeout=40, connection_retry={"max_tries": -1, "max_delay": 0.5})
+    servers[0].scope.callback(client.close)
+    servers[0].scope.callback(client.stop)
+
+    connected = client.start_async()
+    assert not blocking or connected.wait(TIMEOUT), "no server accepted the session"
+    return client
+
+
+class Contender:
+    """As in the lock recipes, a contender has the lock once a read no longer shows its predecessor."""
+
+    def __init__(self, scope, servers):
+        self.client = connect(servers)
+        self.client.create("/locks")
+        self.passed = {}
+
+        self.stopped = threading.Event()
+        scope.callback(self.stopped.set)
+
+    def contend(self, names):
+        self.client.sync("/locks")
+        threading.Thread(target=self.poll, args=[set(names)], daemon=True).start()
+
+    def poll(self, names):
+        while not self.stopped.wait(0.1):
+            with contextlib.suppress(KazooException):
+                for name in names - set(self.client.get_children("/locks")):
+                    self.passed.setdefault(name, time.monotonic())
 
 
 @dataclass
@@ -65,11 +102,12 @@ class Holder:
 class Locks:
     """One holder for each client library, server in `homes` and session timeout in `ticks`. The contender uses `survivors`."""
 
-    def __init__(self, trial, homes, ticks, survivors, libraries=tuple(PROGRAMS)):
+    def __init__(self, trial, homes, ticks, survivors, libraries=("java", "kazoo")):
         self.host = trial.network.add_host("clients")
-        self.contender = connect(survivors)
-        self.contender.create("/locks")
-        self.holders, self.programs, self.passed = [], [], {}
+        self.contender = Contender(trial.scope, survivors)
+        self.passed = self.contender.passed
+        self.holders = []
+        self.programs = []
         for library in libraries:
             program = Process(trial.scope, library)
             program.log = trial.scope.dir / f"{library}.log"
@@ -79,26 +117,16 @@ class Locks:
                 for home in homes
             ]
             arguments = [word for h in holders for word in (h.name, str(h.ticks * trial.tick * 1000), h.hosts)]
-            program.start([*self.host.prefix, *PROGRAMS[library], *arguments])
+            program.start([*self.host.prefix, *holder_program(library), *arguments])
             self.holders += holders
             self.programs.append(program)
-        assert wait(self.all_acquired), "the holders did not acquire their locks"
-        self.contender.sync("/locks")
-        threading.Thread(target=self.contend, daemon=True).start()
+        assert becomes_true(self.all_acquired), "the holders did not acquire their locks"
+        self.contender.contend(holder.name for holder in self.holders)
 
     def all_acquired(self):
         for program in self.programs:
             assert program.process.poll() is None, f"a holder exited:\n{program.log_tail()}"
         return all(holder.times("acquired") for holder in self.holders)
-
-    def contend(self):
-        """As in the lock recipes, a contender has the lock once a read no longer shows its predecessor."""
-        names = {holder.name for holder in self.holders}
-        while True:
-            with contextlib.suppress(KazooException):
-                for name in names - set(self.contender.get_children("/locks")):
-                    self.passed.setdefault(name, time.monotonic())
-            time.sleep(0.1)
 
     def freeze(self):
         """The holders go silent without closing their connections, as if their host had lost power."""
@@ -112,8 +140,8 @@ class Locks:
         return len(self.passed) == len(self.holders)
 
     def settled(self):
-        """Each holder either is connected and has its lock, or is disconnected and has lost it."""
-        return self.contender.connected and all(h.is_connected() != (h.name in self.passed) for h in self.holders)
+        """No holder is still trying to get back to its session."""
+        return self.contender.client.connected and all(h.is_connected() or h.name in self.passed for h in self.holders)
 
 
 def preferring(home, servers):

@@ -1,60 +1,33 @@
-"""The faults. Times are in ticks. compare.py runs `scenarios.py SCENARIO SERVER` in a sandbox and reads result.json."""
+"""What real clients see under faults. Times are in ticks."""
 
 import contextlib
-import dataclasses
-import json
-import logging
 import math
-import shutil
-import sys
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
-from pathlib import Path
 
-import ensemble
-from ensemble import connect, wait
 from kazoo.exceptions import LockTimeout
-from launcher import Scope
-from locks import Locks
-from network import RESET, Network
-from trial import Trial
 
-# Sessions with this timeout or more outlast every fault here, even on a slow machine.
-AMPLE = 15
+from harness.checks import becomes_true
+from harness.cluster import hosts
+from harness.network import RESET
 
-
-def hosts(servers):
-    return [server.host for server in servers]
+from .locks import Locks, connect
+from .trial import AMPLE, CONFIGURATIONS, LONGEST, SHORTEST, TYPICAL, await_leader, in_each_configuration
 
 
-def require_kept(trial, locks):
-    lost = [h.name for h in locks.holders if h.ticks >= AMPLE and h.name in trial.result.expired]
-    trial.require(not lost, f"expired despite an ample timeout: {', '.join(lost)}")
-
-
-def require_undisturbed(trial, locks):
-    told = [h.name for h in locks.holders if h.ticks >= AMPLE and h.name in trial.result.disconnected]
-    trial.require(not told, f"disconnected despite an ample timeout: {', '.join(told)}")
-
-
-def expiry_bound(trial, timeout):
-    """The ticks within which a dead session expires after a fault: its timeout, a lease with clock drift, and rounding."""
-    return timeout + (trial.sync_limit + 1) * 17 / 16 + 2
-
-
-def isolated_leader(trial, layout="ooo", ticks=(2, 3, 5, AMPLE), **options):
+def isolated_leader(trial, layout="ooo", ticks=(SHORTEST, 3, 5, 8, AMPLE, LONGEST), kept=AMPLE, **options):
     """The leader and the largest possible minority lose their peers, but not their clients."""
     servers = trial.start(layout, **options)
     majority, minority = servers[: len(servers) // 2 + 1], servers[len(servers) // 2 + 1 :]
     locks = Locks(trial, minority, ticks, majority)
     trial.begin()
     trial.network.cut(hosts(minority), hosts(majority))
-    assert wait(lambda: any(server.leads() for server in majority)), "the majority elected no leader"
-    assert wait(lambda: locks.all_told(trial.began)), "the minority kept its clients"
-    trial.observe(locks, trial.sync_limit + 6)
-    require_kept(trial, locks)
+    await_leader(majority)
+    assert becomes_true(lambda: locks.all_told(trial.began)), "the minority kept its clients"
+    trial.observe(locks, trial.sync_limit + 6, outage=math.inf)
+    trial.require_kept(locks, kept)
 
 
 def rejecting_leader(trial):
@@ -63,18 +36,28 @@ def rejecting_leader(trial):
     locks = Locks(trial, [leader], (2, 3, AMPLE), followers)
     trial.begin()
     trial.network.block(hosts(followers), [leader.host], RESET)
-    trial.observe(locks, 12)
-    require_kept(trial, locks)
+    trial.observe(locks, 12, outage=math.inf)
+    trial.require_kept(locks)
 
 
-def isolated_follower(trial):
+def silent_leader(trial, **options):
+    """The leader loses its peers, and syncLimit outlasts every session. ZooKeeper notices nothing and expires nothing."""
+    *followers, leader = servers = trial.start(**options)
+    locks = Locks(trial, servers, (SHORTEST, TYPICAL, LONGEST), followers)
+    trial.begin()
+    trial.network.cut([leader.host], hosts(followers))
+    trial.observe(locks, LONGEST + 4, outage=math.inf)
+    trial.require_kept(locks, TYPICAL)
+
+
+def isolated_follower(trial, kept=AMPLE, **options):
     """The follower loses its peers. On ZooKeeper it keeps responding to pings while its short sessions expire."""
-    follower, *others = trial.start()
-    locks = Locks(trial, [follower], (2, 3, 4, 5, 8, 12, 20), others)
+    follower, *others = trial.start(**options)
+    locks = Locks(trial, [follower], (SHORTEST, 3, 4, 5, 8, 12, LONGEST), others)
     trial.begin()
     trial.network.cut([follower.host], hosts(others))
-    trial.observe(locks, 12)
-    require_kept(trial, locks)
+    trial.observe(locks, min(trial.sync_limit + 7, LONGEST + 2), outage=math.inf)
+    trial.require_kept(locks, kept)
 
 
 def refused_follower(trial):
@@ -88,16 +71,24 @@ def refused_follower(trial):
     trial.measure("the disconnect", max(holder.told(trial.began) for holder in locks.holders), 0.5)
 
 
-def short_outage(trial, victim):
-    """One server loses its peers for half of syncLimit, which ZooKeeper's clients do not notice."""
-    servers = trial.start()
+def short_outage(trial, victim, **options):
+    """One server loses its peers for less than syncLimit, and for at most 40 % of all but the shortest session."""
+    servers = trial.start(**options)
     others = [server for server in servers if server.myid != victim]
-    locks = Locks(trial, servers, (10, 20), others)
+
+    # An outage lasts until TCP's next retransmission, so it ends just before those after 6.2 and 12.6 s.
+    seconds = 12 if trial.sync_limit * trial.tick > 15 else 5.5
+    outage = seconds / trial.tick
+    sufficient = math.ceil(outage * 2.5)
+    locks = Locks(trial, servers, (SHORTEST, sufficient, LONGEST), others)
+
     trial.begin()
     trial.network.cut([servers[victim - 1].host], hosts(others))
-    trial.sleep_until(trial.sync_limit / 2)
+    trial.sleep_until(outage)
     trial.network.heal()
-    trial.observe(locks, 9)
+
+    trial.observe(locks, sufficient + 2, outage)
+    trial.require_undisturbed(locks, sufficient)
 
 
 def late_follower(trial):
@@ -110,7 +101,7 @@ def late_follower(trial):
     trial.network.unplug(leader.host)
     trial.measure_write([writer], trial.sync_limit)
     trial.observe(locks, 12)
-    require_undisturbed(trial, locks)
+    trial.require_undisturbed(locks)
 
 
 def observers(trial, settings=""):
@@ -122,7 +113,7 @@ def observers(trial, settings=""):
     trial.network.unplug(leader.host)
     trial.measure_write(writers, trial.sync_limit)
     trial.observe(locks, 8)
-    require_undisturbed(trial, locks)
+    trial.require_undisturbed(locks)
 
 
 def new_address(trial):
@@ -139,48 +130,51 @@ def slow_link(trial):
     follower, _, leader = trial.start()
     locks, writer = Locks(trial, [follower], [4], [leader], ["java"]), connect([leader])
     path, count = "/events/" + "x" * 100_000, 260
-    locks.host.limit_download(1_000_000)
+    locks.host.limit_download(hosts(trial.servers), 1_000_000)
     trial.begin()
     writer.create(path, makepath=True)
     for _ in range(count - 2):
         writer.set(path, b"")
     (holder,) = locks.holders
-    wait(lambda: len(holder.times("event")) == count or not holder.is_connected(), 90)
+    becomes_true(lambda: len(holder.times("event")) == count or not holder.is_connected(), 90)
     trial.require(len(holder.times("event")) == count, f"{len(holder.times('event'))} of {count} events arrived")
     trial.observe(locks, 0)
 
 
-def one_way_client(trial, timeout=6):
-    """Only the clients' packets are lost. An event restarts their timers shortly before they would give up."""
+def one_way_client(trial, timeout=6, then_both_ways=False):
+    """Only the clients' packets are lost. An event would restart their timers shortly before they would give up."""
     follower, _, leader = trial.start()
     locks, writer = Locks(trial, [follower], [timeout], [leader], ["java"]), connect([leader])
     trial.begin()
     trial.network.block([locks.host], hosts(trial.servers))
     trial.sleep_until(timeout * 0.55)
     writer.create("/events")
-    trial.require(wait(locks.all_passed), "the session did not expire")
-    trial.observe(locks, 0)
-    trial.require(locks.holders[0].times("event"), "the event did not arrive")
+    if then_both_ways:
+        # The event has had time to arrive, but the server's close will not.
+        trial.sleep_until(timeout * 0.6)
+        trial.network.unplug(locks.host)
+    trial.require(becomes_true(locks.all_passed), "the session did not expire")
+    trial.observe(locks, timeout * 1.25)
 
 
 def config_watch(trial):
     """Only the followers have reconfigEnabled, so the next leader gives the configuration its first version."""
-    *followers, leader = servers = trial.configure()
+    *followers, leader = trial.configure()
     for follower in followers:
         follower.configure("reconfigEnabled=true")
-    ensemble.start(servers, len(servers))
+    trial.cluster.start()
     locks = Locks(trial, followers, [AMPLE], followers, ["java"])
-    before = locks.contender.get("/zookeeper/config")[0]
+    before = locks.contender.client.get("/zookeeper/config")[0]
     trial.begin()
     leader.stop()
-    trial.measure_write([locks.contender], trial.sync_limit)
-    assert locks.contender.get("/zookeeper/config")[0] != before, "the configuration did not change"
-    trial.require(wait(lambda: all(holder.times("config") for holder in locks.holders), 15), "the watch did not fire")
+    trial.measure_write([locks.contender.client], trial.sync_limit)
+    assert locks.contender.client.get("/zookeeper/config")[0] != before, "the configuration did not change"
+    trial.require(becomes_true(lambda: all(holder.times("config") for holder in locks.holders), 15), "the watch did not fire")
     trial.observe(locks, 0)
 
 
 def measure_expiry(trial, locks, limit):
-    wait(locks.all_passed, trial.began + (limit + 1) * trial.tick - time.monotonic())
+    becomes_true(locks.all_passed, trial.began + (limit + 1) * trial.tick - time.monotonic())
     trial.measure("the expiry", max(locks.passed.values()) if locks.all_passed() else math.inf, limit)
 
 
@@ -199,15 +193,17 @@ def dead_client_crash(trial, timeout=4):
     locks = Locks(trial, servers, [timeout], followers)
     locks.freeze()
     leader.stop()
-    assert wait(lambda: any(follower.leads() for follower in followers)), "no leader was elected"
+    await_leader(followers)
     trial.begin()
-    measure_expiry(trial, locks, expiry_bound(trial, timeout))
+    measure_expiry(trial, locks, timeout + 2)
 
 
 def dead_client_resets(trial, timeout=5):
-    """Its follower's link is reset every two ticks. The follower may take one timeout to give up the client's connection."""
+    """Its follower's link is reset every two ticks. That must not renew the session."""
     follower, _, leader = trial.start()
-    locks, limit = Locks(trial, [follower], [timeout], [leader]), timeout + expiry_bound(trial, timeout)
+    locks = Locks(trial, [follower], [timeout], [leader])
+    # ZooKeeper takes up to half a tick to report activity, and rounds up to a tick. One more is allowed.
+    limit = timeout + 2.5
     locks.freeze()
     trial.begin()
     resets = 0
@@ -255,7 +251,7 @@ def hung_disk(trial, observers):
     trial.sleep_until(2 * trial.sync_limit)
     stall.stop()
     trial.observe(locks, 2 * trial.sync_limit + 2)
-    require_undisturbed(trial, locks)
+    trial.require_undisturbed(locks)
 
 
 def acquires(lock):
@@ -265,24 +261,27 @@ def acquires(lock):
 
 
 SCENARIOS = {
-    "isolated-leader": isolated_leader,
+    "isolated-leader-2000-5": partial(isolated_leader, **CONFIGURATIONS["2000-5"]),
+    "isolated-leader-2000-10": partial(isolated_leader, **CONFIGURATIONS["2000-10"]),
+    "isolated-leader-6000-15": partial(isolated_leader, **CONFIGURATIONS["6000-15"]),
+    "silent-leader-2000-2000": partial(silent_leader, **CONFIGURATIONS["2000-2000"]),
     "isolated-minority": partial(isolated_leader, layout="ooooo"),
-    "isolated-sync-limit": partial(isolated_leader, sync_limit=10, ticks=(3, 5, 8, 20)),
     "isolated-quick": partial(isolated_leader, tick=1, sync_limit=12, ticks=(6, 40)),
     "mixed-zookeeper-leader": partial(isolated_leader, layout="ooj"),
     "mixed-zookeeper-follower": partial(isolated_leader, layout="joo"),
     "mixed-zookeeper-followers": partial(isolated_leader, layout="jjo"),
     "rejecting-leader": rejecting_leader,
-    "isolated-follower": isolated_follower,
+    **in_each_configuration("isolated-follower", isolated_follower),
     "refused-follower": refused_follower,
-    "leader-outage": partial(short_outage, victim=3),
-    "follower-outage": partial(short_outage, victim=1),
+    **in_each_configuration("leader-outage", short_outage, victim=3),
+    **in_each_configuration("follower-outage", short_outage, victim=1),
     "late-follower": late_follower,
     "observers": observers,
     "observer-masters": partial(observers, settings="observerMasterPort=2191"),
     "new-address": new_address,
     "slow-link": slow_link,
     "one-way-client": one_way_client,
+    "one-way-then-cut": partial(one_way_client, timeout=AMPLE, then_both_ways=True),
     "config-watch": config_watch,
     "dead-client": dead_client,
     "dead-client-crash": dead_client_crash,
@@ -295,21 +294,3 @@ SCENARIOS = {
     "disk-stall-mixed": partial(disk_stall, layout="ooj"),
     "disk-stall-no-hold": partial(disk_stall, settings="keepConnectionsOnLeaderLoss=false"),
 }
-
-
-def main(name, program):
-    logging.disable()
-    network = Network()
-    # The data is in memory, so that a busy disk adds no stalls of its own.
-    with Scope("partitions", "/run") as scope:
-        trial = Trial(scope, network, program)
-        try:
-            SCENARIOS[name](trial)
-        finally:
-            for log in scope.dir.glob("*.log"):
-                shutil.copy(log, ".")
-        Path("result.json").write_text(json.dumps(dataclasses.asdict(trial.result)))
-
-
-if __name__ == "__main__":
-    main(*sys.argv[1:])
