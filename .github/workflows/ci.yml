@@ -5,7 +5,7 @@ permissions: {contents: read}
 jobs:
   test:
     runs-on: ubuntu-latest
-    container: {image: "rust:1-bookworm", options: --privileged}
+    container: {image: "rust:1.95-bookworm", options: --privileged --shm-size=4g}
     timeout-minutes: 90
     steps:
       - uses: actions/checkout@v4

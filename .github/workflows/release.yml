@@ -6,13 +6,13 @@ permissions: {contents: read}
 jobs:
   release:
     runs-on: ubuntu-latest
-    container: {image: "rust:1-bookworm", options: --privileged}
+    container: {image: "rust:1.95-bookworm", options: --privileged}
     timeout-minutes: 240
     steps:
       - uses: actions/checkout@v4
       - uses: mamba-org/setup-micromamba@v2
       - run: git config --global --add safe.directory "$PWD"
-      - run: TEST_FULL=yes tests/install
+      - run: TEST_FULL=yes tests/install --install
       - run: packaging/release
       - uses: actions/upload-artifact@v4
         with: {name: release, path: target/dist-release}

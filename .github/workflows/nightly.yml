@@ -1,0 +1,43 @@
+# Has not run on GitHub yet. Each part of `./test --full` is a job, so that none reaches the time limit or disturbs another.
+name: Nightly
+on:
+  schedule: [{cron: "17 2 * * *"}]
+  workflow_dispatch:
+permissions: {contents: read}
+jobs:
+  list:
+    runs-on: ubuntu-latest
+    outputs:
+      parts: ${{ steps.list.outputs.parts }}
+    steps:
+      - uses: actions/checkout@v4
+      - id: list
+        run: |
+          parts=$(grep -L '^# Only with --quick' tests/parts/* | cut -d- -f2- | jq -cnR '[inputs]')
+          echo "parts=$parts" >>"$GITHUB_OUTPUT"
+
+  full:
+    needs: list
+    strategy:
+      fail-fast: false
+      matrix:
+        part: ${{ fromJSON(needs.list.outputs.parts) }}
+    runs-on: ubuntu-latest
+    container: {image: "rust:1.95-bookworm", options: --privileged --shm-size=4g}
+    timeout-minutes: 300
+    env: {CARGO_INCREMENTAL: "0", CARGO_PROFILE_DEV_DEBUG: none}
+    steps:
+      - uses: actions/checkout@v4
+        with: {fetch-depth: 0}
+      - uses: mamba-org/setup-micromamba@v2
+      - uses: actions/cache@v4
+        with:
+          path: target/semver/bin
+          key: semver-${{ hashFiles('tests/install') }}
+      - run: git config --global --add safe.directory "$PWD" && rustup component add clippy rustfmt
+      - run: ./test --full --only ${{ matrix.part }}
+      - uses: actions/upload-artifact@v4
+        if: failure()
+        with:
+          name: logs-${{ matrix.part }}
+          path: target/test-logs
