@@ -6,6 +6,7 @@ import java.util.List;
 import java.util.concurrent.locks.LockSupport;
 import org.apache.zookeeper.AddWatchMode;
 import org.apache.zookeeper.CreateMode;
+import org.apache.zookeeper.KeeperException;
 import org.apache.zookeeper.WatchedEvent;
 import org.apache.zookeeper.Watcher.Event.EventType;
 import org.apache.zookeeper.Watcher.Event.KeeperState;
@@ -56,14 +57,28 @@ public class Holder {
         return event.getState() == KeeperState.SyncConnected ? "connected" : "disconnected";
     }
 
+    /** On a busy machine, a short session may time out before it has its lock. */
+    static boolean acquire(String name, int timeout, String hosts) throws Exception {
+        ZooKeeper zk = new ZooKeeper(hosts, timeout, event -> report(name, describe(event)), false, new InOrder(hosts));
+        try {
+            zk.create("/locks/" + name, null, OPEN_ACL_UNSAFE, CreateMode.EPHEMERAL);
+            zk.getConfig(true, null);
+            zk.addWatch("/events", AddWatchMode.PERSISTENT_RECURSIVE);
+            return true;
+        } catch (KeeperException error) {
+            System.out.println(error);
+            zk.close(timeout);
+            return false;
+        }
+    }
+
     public static void main(String[] arguments) throws Exception {
         for (int n = 0; n < arguments.length; n += 3) {
             String name = arguments[n], hosts = arguments[n + 2];
             int timeout = Integer.parseInt(arguments[n + 1]);
-            ZooKeeper zk = new ZooKeeper(hosts, timeout, event -> report(name, describe(event)), false, new InOrder(hosts));
-            zk.create("/locks/" + name, null, OPEN_ACL_UNSAFE, CreateMode.EPHEMERAL);
-            zk.getConfig(true, null);
-            zk.addWatch("/events", AddWatchMode.PERSISTENT_RECURSIVE);
+            while (!acquire(name, timeout, hosts)) {
+                Thread.sleep(500);
+            }
             report(name, "acquired");
         }
         Thread.currentThread().join();

@@ -113,9 +113,12 @@ def repeated_crashes(trial, interval=10):
         await_leader(servers)
         elections.append(trial.elapsed_ticks())
 
-        leader.start()
-        if locks.await_release(crash * interval):
+        if locks.await_release(crash * interval - 1):
             break
+
+        # It stays away for as long as possible, because its successor must not wait for it.
+        leader.start().wait()
+        trial.sleep_until(crash * interval)
 
     locks.measure(renewed=elections[0])
 
