@@ -16,7 +16,7 @@ from harness.launcher import start_all
 from harness.ports import free_port
 
 SESSION_MOVED = -118
-SETTINGS = "tickTime=500\ninitLimit=60\nsyncLimit=30\nmaxSessionTimeout=60000\npreAllocSize=64"
+SETTINGS = "tickTime=500\ninitLimit=60\nsyncLimit=30\nmaxSessionTimeout=600000\npreAllocSize=64"
 
 
 def mixed(*layouts):
