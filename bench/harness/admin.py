@@ -1,0 +1,132 @@
+"""Servers with an AdminServer, and requests to it."""
+
+import base64
+import hashlib
+import http.client
+import json
+import socket
+import ssl
+import subprocess
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+from typing import Any, NamedTuple, Self
+
+from harness import launcher
+from harness.checks import TIMEOUT, wait
+from harness.environment import OXKEEPER, ZOOKEEPER
+from harness.launcher import QUICK_JVM, Argv, Scope
+from harness.ports import HOST
+
+ROOT = {"Authorization": "digest root:secret"}
+PROMETHEUS = f"metricsProvider.className=PrometheusMetricsProvider\nmetricsProvider.httpHost={HOST}"
+
+
+class Response(NamedTuple):
+    status: int
+    headers: http.client.HTTPMessage | bytes
+    body: bytes
+
+    @property
+    def json(self) -> Any:
+        return json.loads(self.body)
+
+    def expect(self, status: int, text: str = "") -> Self:
+        assert self.status == status and text.encode() in self.body, f"{self.status} {self.body[:300]!r}"
+        return self
+
+
+class Server(launcher.Server):
+    def __init__(self, scope: Scope, *lines: str, program: Argv = OXKEEPER, myid: int = 1) -> None:
+        defaults = "admin.rateLimiterIntervalInMS=0\ninitLimit=30\nsyncLimit=15\nmaxSessionTimeout=600000\npreAllocSize=64"
+        super().__init__(scope, defaults, *lines, program=program, myid=myid, data=".")
+        self.files = self.data / "version-2"
+        self.tls: ssl.SSLContext | None = None
+
+    def start(self, argv: Argv = (), **variables: str) -> Self:
+        """Starts with the current `lines` and an empty log, so that `logs` sees only this run."""
+        if not argv:
+            self.configure()
+        flags = QUICK_JVM if self.program == ZOOKEEPER else ""
+        self.variables = {"JAVA_TOOL_OPTIONS": "", "SERVER_JVMFLAGS": flags} | variables
+        self.log.unlink(missing_ok=True)
+        return super().start(argv)
+
+    def ready(self) -> Self:
+        wait("a serving server", lambda: self.command("ruok").json["error"] is None)
+        return self
+
+    def logs(self, text: str) -> None:
+        wait(f"{text!r} in the log", lambda: text in self.log.read_text())
+
+    def request(
+        self,
+        path: str,
+        headers: Mapping[str, str | bytes] | None = None,
+        method: str = "GET",
+        body: str | bytes | None = None,
+        port: int | None = None,
+    ) -> Response:
+        connection: http.client.HTTPConnection
+        if self.tls:
+            connection = http.client.HTTPSConnection(HOST, port or self.admin_port, timeout=TIMEOUT, context=self.tls)
+        else:
+            connection = http.client.HTTPConnection(HOST, port or self.admin_port, timeout=TIMEOUT)
+        try:
+            connection.request(method, path, body, headers or {})
+            response = connection.getresponse()
+            return Response(response.status, response.headers, response.read())
+        finally:
+            connection.close()
+
+    def command(self, name: str, *arguments: Any, **options: Any) -> Response:
+        return self.request(f"/commands/{name}", *arguments, **options)
+
+    def snapshot(self) -> bytes:
+        return self.command("snapshot", ROOT).expect(200).body
+
+    def restore(self, snapshot: bytes) -> Response:
+        return self.command("restore", ROOT, "POST", snapshot)
+
+    def metric(self, name: str) -> Any:
+        return self.command("monitor").json[name]
+
+    def connect(self) -> socket.socket:
+        return self.scope.enter_context(socket.create_connection((HOST, self.admin_port), TIMEOUT))
+
+    def raw(self, request: bytes, half_close: bool = False) -> Response:
+        connection = self.connect()
+        connection.sendall(request)
+        if half_close:
+            connection.shutdown(socket.SHUT_WR)
+        head, _, body = connection.makefile("rb").read().partition(b"\r\n\r\n")
+        return Response(int(head.split()[1]), head, body)
+
+
+def ensemble(scope: Scope, voters: int, *lines: str, observers: int = 0, program: Argv = OXKEEPER) -> list[Server]:
+    roles = ["participant"] * voters + ["observer"] * observers
+    servers = [Server(scope, *lines, program=program, myid=n) for n in range(1, len(roles) + 1)]
+    members = [f"{server.member()}:{role};{HOST}:{server.port}" for server, role in zip(servers, roles, strict=True)]
+    for server in servers:
+        server.lines += members
+    return servers
+
+
+def start_all(servers: Sequence[Server]) -> list[Server]:
+    return [server.ready() for server in [server.start() for server in servers]]
+
+
+def certificate(scope: Scope, name: str) -> Path:
+    """A PEM file with a key and its self-signed certificate."""
+    command = f"""openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout - -days 2
+        -subj /CN={name} -addext subjectAltName=IP:{HOST}"""
+    path = scope.dir / f"{name}.pem"
+    path.write_bytes(subprocess.run(command.split(), check=True, capture_output=True).stdout)
+    return path
+
+
+def stores(path: Path, prefix: str = "ssl.quorum") -> str:
+    return f"{prefix}.keyStore.location={path}\n{prefix}.trustStore.location={path}"
+
+
+def digest(user: str) -> str:
+    return f"{user}:{base64.b64encode(hashlib.sha1(f'{user}:secret'.encode()).digest()).decode()}"

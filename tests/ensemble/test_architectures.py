@@ -1,0 +1,63 @@
+"""Each architecture leads the other, and then opens the files that the other wrote."""
+
+import contextlib
+import os
+import signal
+
+import pytest
+from kazoo.client import KazooClient
+
+from harness.environment import OXKEEPER
+from harness.launcher import ROOT, Server, command, start_all
+from harness.ports import HOST
+
+
+@contextlib.contextmanager
+def client(server):
+    zk = KazooClient(f"{HOST}:{server.port}", timeout=30)
+    zk.start(120)
+    try:
+        yield zk
+    finally:
+        zk.stop()
+        zk.close()
+
+
+def check(servers, expected):
+    for server in servers:
+        with client(server) as zk:
+            zk.sync("/")
+            assert {f"/nodes/{name}": zk.get(f"/nodes/{name}")[0] for name in zk.get_children("/nodes")} == expected
+        assert "zk_digest_mismatches_count\t0" in server.query("mntr")
+        assert "zk_wounded\t1" not in server.query("mntr")
+
+
+@pytest.fixture
+def arm():
+    if "OXKEEPER_ARM_BIN" not in os.environ:
+        pytest.skip("needs OXKEEPER_ARM_BIN, which the part `arm` sets")
+    return [ROOT / "packaging/run", *command(os.environ["OXKEEPER_ARM_BIN"])]
+
+
+@pytest.mark.full
+def test_mixed_ensemble(scope, arm):
+    # Snapshots are frequent, so that both kinds of file are exchanged.
+    lines = ("admin.enableServer=false", "snapCount=100")
+    servers = [Server(scope, *lines, program=program, myid=n + 1) for n, program in enumerate([OXKEEPER, arm, OXKEEPER])]
+    for server in servers:
+        server.configure(*(peer.member() for peer in servers))
+    written = {}
+    for _ in range(2):
+        # Server 2 has the higher ID and stops last, so it wins.
+        start_all(servers[:2])
+        start_all(servers[2:])
+        with client(servers[2]) as zk:
+            for n in range(150):
+                value = bytes(range(256)) * n
+                written[zk.create("/nodes/n", value, sequence=True, makepath=True)] = value
+        check(servers, written)
+        assert "Mode: leader" in servers[1].query("srvr")
+        for server in (servers[0], servers[2], servers[1]):
+            server.stop(signal.SIGTERM)
+            server.program = OXKEEPER if server.program is arm else arm
+            server.configure()

@@ -1,0 +1,78 @@
+"""The load that the tests put on servers."""
+
+import concurrent.futures
+import contextlib
+import itertools
+
+from harness import wire
+from harness.admin import ensemble, start_all
+from harness.checks import wait
+from harness.ports import HOST
+
+REFUSED, QUOTA_EXCEEDED = -119, -125
+MIB = 1 << 20
+OPEN = (1, 31, "world", "anyone")
+
+
+def create(path, size=0, acl=OPEN, flags=0):
+    return 1, path, size, bytes(size), *acl, flags
+
+
+def put(path, size):
+    return 5, path, size, bytes(size), -1
+
+
+def get(path):
+    return 4, path, b"\0"
+
+
+def watch(path):
+    return 3, path, b"\1"
+
+
+def delete(path):
+    return 2, path, -1
+
+
+def multi(*parts):
+    return 14, *[field for op, *body in parts for field in (op, b"\0", -1, *body)], -1, b"\1", -1
+
+
+class Pipeline(wire.Client):
+    def __init__(self, server, source=HOST, **options):
+        super().__init__(server.port, source=source, **options)
+        server.scope.callback(self.drop)
+
+    def until_refused(self, request_of, batch, code=REFUSED):
+        """Returns the number of the first request that was refused."""
+        for start in itertools.count(0, batch):
+            assert start < 5_000_000, "nothing was refused"
+            errors = self.run(map(request_of, range(start, start + batch)))
+            if code in errors:
+                return start + errors.index(code)
+
+    def is_closed(self):
+        try:
+            self.one(get("/"))
+        except ConnectionError:
+            return True
+        return False
+
+
+def trio(scope, *lines):
+    """The leader is first."""
+    return by_role(start_all(ensemble(scope, 3, *lines)))
+
+
+def by_role(servers):
+    wait("a leader", lambda: any("Mode: leader" in server.query("srvr") for server in servers))
+    return sorted(servers, key=lambda server: "Mode: leader" not in server.query("srvr"))
+
+
+def in_parallel(work, items):
+    with concurrent.futures.ThreadPoolExecutor(len(items)) as pool:
+        return list(pool.map(work, items))
+
+
+def ignoring_close():
+    return contextlib.suppress(ConnectionError)
