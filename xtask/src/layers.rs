@@ -46,6 +46,7 @@ const REPLICA: Order = Order {
         "input",
         "keeper",
         "leadership",
+        "lease_io",
         "namespaces",
         "options",
         "output",

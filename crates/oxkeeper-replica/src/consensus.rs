@@ -5,7 +5,9 @@
 use crate::clients::Upstream;
 use bytes::Bytes;
 use oxkeeper_proto::client::keeper::{NOT_AN_ENVELOPE, open_envelope};
-use oxkeeper_proto::extension::capability::{Capabilities, KEEPER_WRITES};
+use oxkeeper_proto::extension::capability::{
+    Capabilities, DISK_SPACE, FAILOVER, KEEPER_WRITES, LEASES, SESSION_LEASES, TRANSFER, TRUNCATES_ACROSS_EPOCHS,
+};
 use oxkeeper_proto::quorum::Packet;
 use oxkeeper_types::{Millis, OpCode};
 use oxkeeper_zab::{LinkId, RoleChange, Zab};
@@ -68,6 +70,28 @@ impl Consensus {
         self.zab.leader_link().map(|link| Upstream { link, is_shared: self.zab.is_observer_master() })
     }
 
+    /// Sets the capability flags in an outgoing handshake packet. An observer master relays neither leader transfers nor
+    /// disk space reports, and Keeper's writes and leases only if its leader supports them.
+    pub fn advertise_capabilities(&self, packet: &mut Packet) {
+        let flags = TRANSFER | FAILOVER | LEASES | SESSION_LEASES | DISK_SPACE | KEEPER_WRITES;
+        match packet {
+            Packet::FollowerInfo { info, .. } | Packet::ObserverInfo { info, .. } => {
+                info.protocol_version |= (flags | TRUNCATES_ACROSS_EPOCHS).bits();
+            }
+            Packet::LeaderInfo { protocol_version, .. } => {
+                if let Some(leaders_version) = self.zab.leader_link().and_then(|link| self.versions.get(&link)) {
+                    *protocol_version |= leaders_version & (LEASES | SESSION_LEASES).bits();
+                }
+                *protocol_version |= match leader_accepts_envelopes(self) {
+                    _ if !self.is_learner() => flags.bits(),
+                    Some(true) => (FAILOVER | KEEPER_WRITES).bits(),
+                    _ => FAILOVER.bits(),
+                };
+            }
+            _ => {}
+        }
+    }
+
     pub fn on_handshake(&mut self, link: LinkId, protocol_version: i32) {
         self.versions.retain(|link, _| self.zab.has_link(*link) || self.zab.has_observer_link(*link));
         self.versions.insert(link, protocol_version);
@@ -76,6 +100,11 @@ impl Consensus {
     /// Whether the peer on `link` has set any of these capability flags.
     pub fn supports(&self, link: LinkId, flags: Capabilities) -> bool {
         self.versions.get(&link).is_some_and(|version| flags.any_in(*version))
+    }
+
+    /// Whether the peer on `link` runs release 0.1.2, or relays a leader that does.
+    pub fn has_only_long_leases(&self, link: LinkId) -> bool {
+        self.supports(link, LEASES) && !self.supports(link, SESSION_LEASES)
     }
 
     /// Whether this server leads and `link` is one of its synchronised learners.

@@ -9,6 +9,7 @@
 
 mod admitting;
 mod leader_change;
+mod leasing;
 mod sessions;
 
 use crate::admission::Admission;
@@ -18,7 +19,9 @@ use crate::consensus::{Consensus, disarm_imitation, leader_accepts_envelopes};
 use crate::failover::Failover;
 use crate::input::Now;
 use crate::leadership::DisconnectReason;
-use crate::lease::{self, Lease};
+use crate::lease::LeaseRole;
+use crate::lease::long::LongLease;
+use crate::lease_io::{ServerLease, UNLIMITED};
 use crate::output::{CloseReason, Effects, Mode, Outputs, PeerOutput};
 use crate::pipeline::flight::{ClientSync, Flight, MOVE_XID, NO_SPACE, Origin, Proposed};
 use crate::pipeline::prep::{PrepRequest, Prepared};
@@ -26,9 +29,7 @@ use crate::service::Service;
 use crate::session::Speaker;
 use crate::step::Step;
 use crate::transfer::Transfer;
-use oxkeeper_proto::extension::capability::{
-    DISK_SPACE, FAILOVER, KEEPER_WRITES, LEASES, TRANSFER, TRUNCATES_ACROSS_EPOCHS,
-};
+use oxkeeper_proto::extension::capability::{FAILOVER, TRANSFER};
 use oxkeeper_proto::extension::message::{Message, is_transfer_packet};
 use oxkeeper_proto::quorum::{Forwarded, Packet, Revalidate};
 use oxkeeper_proto::txn::{Txn, TxnEntry, TxnHeader};
@@ -48,7 +49,8 @@ pub(crate) struct Ensemble {
     admission: Option<Box<Admission>>,
     transfer: Transfer,
     failover: Failover,
-    lease: Lease,
+    lease_role: LeaseRole,
+    long_lease: LongLease,
     /// By due time.
     handshakes: VecDeque<WaitingHandshake>,
     /// The leader's proposals, decoded on arrival, until Zab has logged them.
@@ -75,12 +77,14 @@ impl Ensemble {
         now: Millis,
     ) -> Ensemble {
         let (transfer, failover) = (Transfer::new(&options), Failover::new(keep_connections, &options));
-        let (lease, zab) = (Lease::new(&options), Zab::with_features(options, features, durable, now));
+        let long_lease = LongLease::new(&options);
+        let zab = Zab::with_features(options, features, durable, now);
         Ensemble {
             admission: admission.map(|setup| Box::new(Admission::new(setup, &zab))),
             transfer,
             failover,
-            lease,
+            lease_role: LeaseRole::None,
+            long_lease,
             handshakes: VecDeque::new(),
             consensus: Consensus::new(zab, now),
             proposals: VecDeque::new(),
@@ -118,7 +122,8 @@ impl Ensemble {
     // Time
 
     pub fn next_deadline(&self, service: &Service) -> Millis {
-        let (lease, handshake) = (self.lease.next_deadline(&service.clients), self.handshakes.front().map(|h| h.due));
+        let lease = self.next_lease_deadline().into_iter().chain(self.long_lease.next_deadline(&service.clients)).min();
+        let handshake = self.handshakes.front().map(|h| h.due);
         let (transfer, admission) = (self.transfer.next_deadline(), self.admission.as_ref().and_then(|a| a.deadline()));
         [self.read_only_at(service), transfer, self.failover.next_deadline(), lease, handshake, admission]
             .into_iter()
@@ -136,13 +141,14 @@ impl Ensemble {
     pub fn on_tick(&mut self, cx: &mut Step, service: &mut Service) {
         self.admission.iter_mut().for_each(|admission| admission.on_tick(cx.now.monotonic));
         self.drive(cx, service, Input::Tick);
-        self.lease.review(cx, &self.consensus, &mut service.clients);
+        self.on_lease_tick(cx, service);
         if let Err(reason) = self.failover.check(cx.now.monotonic, &self.consensus, &service.clients) {
             self.disconnect(cx, service, reason);
         }
         self.respond_to_waiting_handshakes(cx, service);
         if self.read_only_at(service).is_some_and(|at| cx.now.monotonic >= at) {
-            cx.signals.lease_end = Some(lease::UNLIMITED);
+            cx.signals.lease_end = Some(UNLIMITED);
+            service.clients.set_lease(cx, ServerLease::UNLIMITED);
             service.clients.serve(Mode::ReadOnly, cx.out);
         }
         if let Some(action) = self.transfer.on_tick(cx, &self.consensus, &mut service.clients, &service.flight) {
@@ -178,7 +184,7 @@ impl Ensemble {
             Output::Ask { to, notification } => out.peers.push(PeerOutput::Ask { to, notification }),
             Output::DialLeader { leader } => out.peers.push(PeerOutput::DialLeader { leader }),
             Output::Send { link, mut packet } => {
-                self.advertise_capabilities(&mut packet);
+                self.consensus.advertise_capabilities(&mut packet);
                 send_syncs_before(&packet, flight, out);
                 if let Packet::NewLeader { .. } = packet {
                     self.failover.announce(&self.consensus, link, out);
@@ -205,7 +211,7 @@ impl Ensemble {
             Output::FreezeImage { link } => self.freezes.push(link),
             Output::ReadHistory { link, after } => out.peers.push(PeerOutput::ReadHistory { link, after }),
             Output::Members(members) => {
-                self.lease.on_members_changed(cx.now.monotonic);
+                self.long_lease.on_members_changed(cx.now.monotonic);
                 out.members = Some(members);
             }
             Output::Tell(notice) => out.peers.push(PeerOutput::Tell(notice)),
@@ -215,28 +221,6 @@ impl Ensemble {
                 service.clients.on_leadership_confirmed(number, cx.now, out);
             }
             Output::Role(role) => self.enter(cx, service, role),
-        }
-    }
-
-    /// Sets the capability flags in an outgoing handshake packet. An observer master relays neither leader transfers nor
-    /// disk space reports, and Keeper's writes and leases only if its leader supports them.
-    fn advertise_capabilities(&self, packet: &mut Packet) {
-        let flags = TRANSFER | FAILOVER | LEASES | DISK_SPACE | KEEPER_WRITES;
-        match packet {
-            Packet::FollowerInfo { info, .. } | Packet::ObserverInfo { info, .. } => {
-                info.protocol_version |= (flags | TRUNCATES_ACROSS_EPOCHS).bits();
-            }
-            Packet::LeaderInfo { protocol_version, .. } => {
-                if self.zab().leader_link().is_some_and(|leader| self.consensus.supports(leader, LEASES)) {
-                    *protocol_version |= LEASES.bits();
-                }
-                *protocol_version |= match leader_accepts_envelopes(&self.consensus) {
-                    _ if !self.consensus.is_learner() => flags.bits(),
-                    Some(true) => (FAILOVER | KEEPER_WRITES).bits(),
-                    _ => FAILOVER.bits(),
-                };
-            }
-            _ => {}
         }
     }
 
@@ -250,14 +234,14 @@ impl Ensemble {
         self.consensus.set_role(role, cx.now.monotonic);
         cx.out.peers.push(PeerOutput::Role { role, epoch_began: self.zab().epoch_began() });
         let parts = (&service.options, &mut service.clients, &service.flight);
-        if let Err(reason) = self.failover.on_role(cx, &self.consensus, parts, role, self.lease.hold_limit()) {
+        if let Err(reason) = self.failover.on_role(cx, &self.consensus, parts, role, self.long_lease.hold_limit()) {
             self.disconnect(cx, service, reason);
         }
         // Otherwise a leader's short pause would disconnect clients that ZooKeeper keeps.
         self.consensus.zab_mut().set_leaves_early(self.failover.would_hold());
         self.transfer.on_role(cx, &self.consensus, &mut service.clients);
         service.clients.on_role(cx, role);
-        self.lease.on_role(cx, &self.consensus, &mut service.clients);
+        self.enter_lease_role(cx, service);
         self.is_config_due |= self.is_synced();
         if let Some(accepts) = leader_accepts_envelopes(&self.consensus).filter(|_| self.is_synced()) {
             cx.signals.keeper_writes = Some(accepts);
@@ -419,7 +403,7 @@ impl Ensemble {
                     // Before UPTODATE, a ZooKeeper leader expects only acknowledgements.
                     cx.out
                         .send_packet(link, Packet::Ping { zxid, touched: Some(clients.take_touched(cx.tree, cx.now)) });
-                    self.lease.request_renewal(cx, clients, link);
+                    self.long_lease.request_renewal(cx, clients, link);
                 }
                 self.drive(cx, service, Input::Packet { link, packet });
             }
@@ -476,7 +460,10 @@ impl Ensemble {
             _ => return false,
         };
         self.consensus.on_handshake(link, version);
-        self.lease.on_leader_info(cx.now.monotonic, &self.consensus, link);
+        self.long_lease.on_leader_info(cx.now.monotonic, &self.consensus, link);
+        if let Packet::LeaderInfo { epoch, .. } = packet {
+            self.begin_reporting(cx, service, link, *epoch);
+        }
         service.space.on_handshake(self.zab(), link, version);
         false
     }

@@ -11,7 +11,7 @@ use crate::options::Options;
 use crate::output::Outputs;
 use crate::pipeline::flight::Flight;
 use crate::step::Step;
-use oxkeeper_proto::extension::capability::{FAILOVER, LEASES, TRANSFER};
+use oxkeeper_proto::extension::capability::{FAILOVER, TRANSFER};
 use oxkeeper_proto::extension::message::{Message, SESSIONS_PER_MESSAGE};
 use oxkeeper_types::{Epoch, Millis, ServerId, Zxid};
 use oxkeeper_zab::{LinkId, RoleChange, Zab, ZabOptions};
@@ -276,7 +276,7 @@ impl Failover {
             let list = if self.logged_after.is_some() { Message::Claim } else { Message::Connected };
             // The last reports of activity may have been lost with the link. A new leader renews every session anyway.
             let is_same_epoch = self.position.is_some_and(|now| now.epoch == hold.left.epoch);
-            if is_same_epoch && consensus.supports(upstream.link, LEASES) {
+            if is_same_epoch && consensus.has_only_long_leases(upstream.link) {
                 for chunk in clients.sessions().remaining(cx.now.monotonic).chunks(SESSIONS_PER_MESSAGE) {
                     Message::Remaining(chunk.to_vec()).send(upstream.link, cx.out);
                 }

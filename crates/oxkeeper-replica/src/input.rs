@@ -2,6 +2,7 @@
 
 use crate::admission_io::AdmissionEvent;
 use crate::leadership::TransferGoal;
+use crate::lease_io::LeaseEvent;
 use bytes::Bytes;
 use oxkeeper_proto::client::ConnectRequest;
 use oxkeeper_tree::{ImageId, Tree};
@@ -44,6 +45,8 @@ pub enum Event {
     /// caller repeats it until the session is gone.
     KillSession(SessionId),
     Admission(AdmissionEvent),
+    #[doc(hidden)]
+    Lease(LeaseEvent),
 }
 
 impl From<Input> for Event {

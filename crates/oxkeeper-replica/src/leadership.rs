@@ -64,6 +64,10 @@ pub enum FailoverEvent {
     /// The server keeps its role, but has no recent evidence of a quorum. It has closed its connections and refuses new ones.
     LeaseEnded,
     LeaseRenewed,
+    /// These connections were closed after half of their session timeout without evidence of a quorum.
+    Evicted {
+        connections: usize,
+    },
 }
 
 /// Why connections did not survive a change of leader.

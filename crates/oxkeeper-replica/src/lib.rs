@@ -30,6 +30,8 @@ pub mod input;
 pub mod keeper;
 mod leadership;
 mod lease;
+#[doc(hidden)]
+pub mod lease_io;
 mod legacy;
 pub mod namespaces;
 pub mod options;

@@ -3,6 +3,7 @@
 use crate::admission_io::AdmissionEffects;
 use crate::audit::AuditRecord;
 use crate::leadership::{FailoverEvent, FinishedCommand, TransferEvent, TransferResult};
+use crate::lease_io::LeaseEffects;
 use crate::report::{DigestMismatch, QuotaExceeded};
 use oxkeeper_proto::election::Notification;
 use oxkeeper_proto::frame;
@@ -47,6 +48,8 @@ pub struct Signals {
     /// [`Control::Serve`].
     pub lease_end: Option<Millis>,
     pub admission: AdmissionEffects,
+    #[doc(hidden)]
+    pub leases: LeaseEffects,
 }
 
 /// Work for the disk, the sockets and the logs. Released programs build it with struct literals: new fields belong in

@@ -214,6 +214,7 @@ impl Replica {
             (_, None) => {}
             (Event::Start, Some(ensemble)) => ensemble.drive(cx, service, ZabEvent::Start),
             (Event::Admission(event), Some(ensemble)) => ensemble.on_admission_event(cx, service, event),
+            (Event::Lease(event), Some(ensemble)) => ensemble.on_lease_event(cx, service, event),
             (Event::Oracle { is_granted }, Some(ensemble)) => {
                 ensemble.drive(cx, service, ZabEvent::Oracle { is_granted })
             }
@@ -236,7 +237,11 @@ impl Replica {
             (Input::Submit(request), _) if request.op == OpCode::Sync => self.on_sync_request(cx, request),
             (Input::Submit(request), _) => self.on_request(cx, request),
             (Input::Touched(sessions), _) => sessions.into_iter().for_each(|id| service.clients.touch(id, cx.now)),
-            (Input::Disconnected { conn }, _) => service.clients.on_disconnected(conn),
+            (Input::Disconnected { conn }, _) => {
+                // Programs written for earlier releases never drain these.
+                cx.signals.leases.connections.remove(&conn);
+                service.clients.on_disconnected(conn);
+            }
             (Input::SnapshotDone { zxid }, _) => service.snapshots.on_done(zxid),
             (Input::SnapshotWanted, _) => service.snapshots.request(cx.out),
             (Input::Persisted(Persisted::Log { through }), None) => service.flight.release(through),

@@ -13,6 +13,8 @@ mod reads;
 mod reconfiguration;
 #[path = "ensemble/resumption.rs"]
 mod resumption;
+#[path = "ensemble/session_leases.rs"]
+mod session_leases;
 #[path = "ensemble/transfer.rs"]
 mod transfer;
 
@@ -411,8 +413,7 @@ fn a_new_leader_gives_each_session_its_full_timeout() {
     let is_there = |c: &Cluster| c.servers[&there].state.tree.node("/silent").is_some();
     pass(&mut c, 9000);
     assert!(is_there(&c), "its time has begun anew");
-    // The old leader does not return, so its lease of 6 s has to end first.
-    pass(&mut c, 3000 + 6375);
+    pass(&mut c, 3000);
     assert!(!is_there(&c), "and ends");
 }
 

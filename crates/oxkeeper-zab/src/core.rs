@@ -60,6 +60,8 @@ pub(crate) struct Core {
     pub probers: BTreeSet<ServerId>,
     /// See [`crate::Zab::set_leaves_early`].
     pub leaves_early: bool,
+    /// See [`crate::Zab::limit_suspicion_time`].
+    pub suspicion_limit: Option<Millis>,
 }
 
 impl Core {
@@ -88,6 +90,7 @@ impl Core {
             confirm_number: 0,
             probers: BTreeSet::new(),
             leaves_early: true,
+            suspicion_limit: None,
         }
     }
 

@@ -38,6 +38,12 @@ pub enum Event {
     /// Precedes LEADERINFO: this leader must send a snapshot. With `disown`, the learner reports an empty history, so that
     /// it counts towards the leader's quorum whatever it holds.
     ExpectSnapshot { disown: bool },
+    /// A learner still followed this leader at this time. See [`crate::Zab::led_at`].
+    Followed { server: ServerId, at: Millis },
+    /// The leader is alive, although its packets may be delayed. This postpones suspicion, but not `syncLimit`.
+    LeaderResponded,
+    /// The leader, which may be this server, has lost its quorum: ends the role and starts an election.
+    LeaderLost,
 }
 
 /// A voter's part in an election.

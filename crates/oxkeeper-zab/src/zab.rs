@@ -1,5 +1,6 @@
 //! The entry point: routes each event to the current role, and handles the transitions between roles.
 
+mod leases;
 mod notifications;
 mod observers;
 mod oracle;
@@ -114,11 +115,10 @@ impl Zab {
             Event::SwitchLeader { leader } => self.on_switch_leader(now, leader, ordered),
             Event::AbandonSwitch => self.on_abandon_switch(now, ordered),
             Event::KeepHistory { until } => self.keeps_history_until = Some(until),
-            Event::StillFollows { link, after } => {
-                if let Role::Leading(leader) = &mut self.role {
-                    leader.on_still_follows(&self.core, now, link, after);
-                }
-            }
+            Event::StillFollows { link, after } => self.on_still_follows(now, link, after),
+            Event::Followed { server, at } => self.on_followed(now, server, at),
+            Event::LeaderResponded => self.on_leader_responded(now),
+            Event::LeaderLost => self.end_role(now, LinkEnd::Unheard, ordered),
             Event::Participate(participation) => self.participate(now, participation, ordered),
             Event::ExpectSnapshot { disown } => self.expect_snapshot(disown),
             Event::Retire => self.on_retire(now, ordered),
@@ -266,13 +266,6 @@ impl Zab {
     }
     pub fn last_logged(&self) -> Zxid {
         self.core.history.last_logged()
-    }
-    /// On an established leader: no later epoch was established before this time, because a quorum still followed it.
-    pub fn led_at(&self) -> Option<Millis> {
-        match &self.role {
-            Role::Leading(leader) => leader.led_at(),
-            _ => None,
-        }
     }
 
     pub fn confirm_number(&self) -> u64 {

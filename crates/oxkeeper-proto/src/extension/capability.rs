@@ -17,6 +17,8 @@ pub const DISK_SPACE: Capabilities = Capabilities(0x10);
 pub const KEEPER_WRITES: Capabilities = Capabilities(0x20);
 /// The peer knows leases. As a follower, it reports that it still follows while it synchronises.
 pub const LEASES: Capabilities = Capabilities(0x40);
+/// The peer ties leases to session timeouts. Between two such peers, that replaces most of [`LEASES`].
+pub const SESSION_LEASES: Capabilities = Capabilities(0x80);
 
 impl Capabilities {
     pub const fn bits(self) -> i32 {

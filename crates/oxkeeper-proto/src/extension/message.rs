@@ -2,6 +2,7 @@
 //! as a REQUEST packet, and only to a peer with its [capability](super::capability).
 
 use super::TransferError;
+use super::lease::LeaseMessage;
 use crate::quorum::{Forwarded, Packet};
 use bytes::Bytes;
 use oxkeeper_types::{Epoch, Millis, ServerId, SessionId, Xid, Zxid};
@@ -84,6 +85,9 @@ pub enum Message {
     Switch {
         target: ServerId,
     },
+    /// In either direction, between peers with [`SESSION_LEASES`](super::capability::SESSION_LEASES).
+    #[doc(hidden)]
+    Lease(LeaseMessage),
 }
 
 impl Message {
@@ -114,13 +118,13 @@ impl Message {
             Message::SessionAlive { session, count } => (16, vec![session.0, count as i64]),
             Message::StillFollowing(after) => (17, vec![after.0]),
             Message::Joined(observer) => (18, vec![observer.0]),
+            Message::Lease(message) => message.to_fields(),
         };
         packet(OP, Xid(kind), fields.into_iter().flat_map(i64::to_be_bytes).collect())
     }
 
     pub fn decode(request: &Forwarded) -> Option<Message> {
-        let long = |bytes: &[u8]| bytes.try_into().ok().map(i64::from_be_bytes);
-        let fields: Vec<i64> = request.body.chunks(8).map(long).collect::<Option<_>>()?;
+        let fields = read_longs(&request.body)?;
         let session = |pair: &[i64]| Some((SessionId(pair[0]), Millis(i32::try_from(*pair.get(1)?).ok()?.into())));
         Some(match (request.xid.0, &fields[..]) {
             (1, &[target]) => Message::Request { target: ServerId(target) },
@@ -141,9 +145,13 @@ impl Message {
             (16, &[id, count]) => Message::SessionAlive { session: SessionId(id), count: count.try_into().ok()? },
             (17, &[after]) => Message::StillFollowing(Millis(after)),
             (18, &[observer]) => Message::Joined(ServerId(observer)),
-            _ => return None,
+            (kind, fields) => Message::Lease(LeaseMessage::from_fields(kind, fields)?),
         })
     }
+}
+
+pub(super) fn read_longs(body: &[u8]) -> Option<Vec<i64>> {
+    body.chunks(8).map(|bytes| bytes.try_into().ok().map(i64::from_be_bytes)).collect()
 }
 
 /// Whether the packet reports on disk space.

@@ -4,6 +4,8 @@
 
 pub mod capability;
 pub mod command;
+#[doc(hidden)]
+pub mod lease;
 pub mod message;
 pub mod query;
 mod transfer_error;

@@ -43,10 +43,14 @@ impl Clients {
         let read_only = request.read_only;
         let reason = match self.mode {
             Mode::Looking => CloseReason::NotServing,
-            _ if !self.has_lease => CloseReason::NotServing,
+            _ if !self.has_long_lease => CloseReason::NotServing,
             Mode::Leader if !options.leader_serves => CloseReason::NotServing,
             Mode::ReadOnly if read_only != Some(true) => CloseReason::ReadOnlyServer,
             _ => match connect::decide(&self.passwords, options, request, last) {
+                Verdict::New { timeout } if !self.lease_handshake(cx, conn, None, timeout) => CloseReason::NotServing,
+                Verdict::Resume { session, timeout } if !self.lease_handshake(cx, conn, Some(session), timeout) => {
+                    CloseReason::NotServing
+                }
                 Verdict::New { timeout } => {
                     let write = self.create(cx, Handshake { conn, timeout, read_only }, upstream);
                     return write.map(Admission::CreateSession);

@@ -1,10 +1,10 @@
 //! Session activity and expiry, and what the leases mean for them.
 
-use super::{Clients, OwnWrite, Role, Upstream, is_replicated};
+use super::{Clients, OwnWrite, Upstream, is_replicated};
 use crate::input::Now;
 use crate::output::CloseReason;
 use crate::session::connect::timeout_ms;
-use crate::session::leases::Leases;
+use crate::session::long_leases::LongLeases;
 use crate::step::Step;
 use bytes::Bytes;
 use oxkeeper_proto::quorum::SessionTouch;
@@ -15,10 +15,11 @@ use std::collections::BTreeSet;
 impl Clients {
     pub fn touch(&mut self, session: SessionId, now: Now) {
         self.sessions.touch(session, now.monotonic);
-        if self.role == Role::Learner
+        if !self.is_primary()
             && let Some(live) = self.sessions.global().get(session)
         {
             self.touched.insert(session, live.timeout);
+            self.sessions.record_activity(session, now.monotonic);
         }
     }
 
@@ -43,7 +44,7 @@ impl Clients {
         self.touch_unobserved(cx.tree, cx.now);
         let local = self.sessions.expire_local(cx.now.monotonic);
         local.iter().for_each(|session| self.sessions.end(*session, CloseReason::SessionExpired, cx.out));
-        let global = if self.is_primary() && self.has_lease {
+        let global = if self.is_primary() && self.has_long_lease {
             self.sessions.expire_global(cx.now.monotonic)
         } else {
             Vec::new()
@@ -72,21 +73,21 @@ impl Clients {
         if self.is_holding() {
             return self.next_suspension_deadline();
         }
-        let global = self.sessions.global().next_deadline().filter(|_| self.is_primary() && self.has_lease);
-        [global, self.sessions.next_local_deadline(), self.sessions.leases.next_end()].into_iter().flatten().min()
+        let global = self.sessions.next_global_deadline().filter(|_| self.is_primary() && self.has_long_lease);
+        [global, self.sessions.next_local_deadline(), self.sessions.long_leases.next_end()].into_iter().flatten().min()
     }
 
-    // Leases
+    // Long leases
 
-    /// False from the end of this server's own lease until it is renewed or the role ends.
-    pub fn has_lease(&self) -> bool {
-        self.has_lease
+    /// False from the end of this server's own long lease until it is renewed or the role ends.
+    pub fn has_long_lease(&self) -> bool {
+        self.has_long_lease
     }
 
     /// Without a lease, clients must move to another server. A leader cannot know who was active meanwhile.
-    pub fn set_has_lease(&mut self, cx: &mut Step, has_lease: bool) {
-        self.has_lease = has_lease;
-        if !has_lease {
+    pub fn set_has_long_lease(&mut self, cx: &mut Step, has_long_lease: bool) {
+        self.has_long_lease = has_long_lease;
+        if !has_long_lease {
             let handshakes = self.forwarded.revalidations().map(|(_, handshake)| handshake.conn);
             for conn in BTreeSet::from_iter(self.sessions.conns().chain(handshakes)) {
                 self.on_disconnected(conn);
@@ -97,24 +98,24 @@ impl Clients {
         }
     }
 
-    pub fn leases(&self) -> &Leases {
-        &self.sessions.leases
+    pub fn long_leases(&self) -> &LongLeases {
+        &self.sessions.long_leases
     }
 
-    pub fn leases_mut(&mut self) -> &mut Leases {
+    pub fn long_leases_mut(&mut self) -> &mut LongLeases {
         self.sessions.review_postponed();
-        &mut self.sessions.leases
+        &mut self.sessions.long_leases
     }
 
     /// On a new leader: no existing session expires before `end`, or before it has had a full timeout after that.
     pub fn inherit_sessions(&mut self, tree: &Tree, end: Millis) {
-        self.sessions.leases.inherit(tree.sessions().iter().map(|(session, _)| session), end);
+        self.sessions.long_leases.inherit(tree.sessions().iter().map(|(session, _)| session), end);
     }
 
     /// Renews the sessions whose activity this server cannot have seen.
     fn touch_unobserved(&mut self, tree: &Tree, now: Now) {
         self.touch_waiting(now);
-        for session in self.sessions.leases.take_ended(now.monotonic) {
+        for session in self.sessions.long_leases.take_ended(now.monotonic) {
             if self.is_primary() {
                 self.touch(session, now);
             } else {

@@ -11,6 +11,7 @@ mod closed;
 mod forwarded;
 mod handshake;
 mod held;
+mod leased;
 mod liveness;
 mod local;
 mod relay;
@@ -29,12 +30,13 @@ pub(crate) use suspension::Deferred;
 use crate::auth::SessionPasswords;
 use crate::auth::password::SessionIds;
 use crate::input::{Input, Now, Submitted};
+use crate::lease_io::ServerLease;
 use crate::options::Options;
 use crate::output::{CloseReason, Control, Mode, Outputs};
 use crate::pipeline::flight::{ClientSync, Origin};
 use crate::report::Counters;
 use crate::session::connect::timeout_ms;
-use crate::session::leases::Leases;
+use crate::session::long_leases::LongLeases;
 use crate::step::Step;
 use bytes::Bytes;
 use forwarded::Forwarded;
@@ -112,7 +114,8 @@ pub(crate) struct Clients {
     forwarded: Forwarded,
     relay: Relay,
     resumptions: Resumptions,
-    has_lease: bool,
+    lease: ServerLease,
+    has_long_lease: bool,
     /// On a learner: the sessions that were active since the last PING response, with their timeouts.
     touched: BTreeMap<SessionId, Millis>,
     is_paused: bool,
@@ -144,7 +147,8 @@ impl Clients {
             forwarded: Forwarded::default(),
             relay: Relay::default(),
             resumptions: Resumptions::default(),
-            has_lease: true,
+            lease: ServerLease::UNLIMITED,
+            has_long_lease: true,
             touched: BTreeMap::new(),
             is_paused: false,
             held: Held::default(),
@@ -208,7 +212,9 @@ impl Clients {
             _ => Mode::Looking,
         };
         if role == RoleChange::Looking {
-            (self.relay, self.sessions.leases, self.has_lease) = (Relay::default(), Leases::default(), true);
+            (self.relay, self.sessions.long_leases, self.has_long_lease) =
+                (Relay::default(), LongLeases::default(), true);
+            self.sessions.holders = None;
             self.held.take_learner_packets();
         } else if self.is_primary() {
             self.sessions.restart(cx.tree.sessions().iter(), cx.now.monotonic);

@@ -128,9 +128,9 @@ impl Clients {
             _ => return false,
         }
         match packet {
-            Packet::Revalidate(Revalidate::Ask { session, .. }) => self.sessions.leases.hold(observer, *session),
+            Packet::Revalidate(Revalidate::Ask { session, .. }) => self.sessions.long_leases.hold(observer, *session),
             Packet::Request { request, .. } if request.op == OpCode::CreateSession.number() => {
-                self.sessions.leases.hold(observer, request.session)
+                self.sessions.long_leases.hold(observer, request.session)
             }
             _ => {}
         }
@@ -144,7 +144,7 @@ impl Clients {
     pub fn relay_claim(&mut self, observer: LinkId, listed: &[(SessionId, Millis)]) {
         for (session, _) in listed {
             self.relay.adopt(*session, Sender::Observer(observer));
-            self.sessions.leases.hold(observer, *session);
+            self.sessions.long_leases.hold(observer, *session);
         }
     }
 
@@ -163,7 +163,7 @@ impl Clients {
     pub fn relay_response(&mut self, packet: &Packet, out: &mut Outputs) -> Option<LinkId> {
         let sender = self.relay.on_response(packet);
         if let Packet::Revalidate(Revalidate::Answer { session, valid: false }) = packet {
-            self.sessions.leases.forget(*session);
+            self.sessions.long_leases.forget(*session);
         }
         // The old connection could otherwise outlive the relay's record through a leader transfer.
         if let Packet::Revalidate(Revalidate::Answer { session, .. }) = packet

@@ -57,7 +57,9 @@ impl Clients {
             self.local.on_submitted(&request, is_ephemeral);
             return Some((request, None));
         }
-        let upgrade = OwnWrite::create_session(session, self.sessions.upgrade(session, cx.now.monotonic));
+        let timeout = self.sessions.upgrade(session, cx.now.monotonic);
+        super::leased::start_lease(cx, conn, timeout);
+        let upgrade = OwnWrite::create_session(session, timeout);
         let Some(upstream) = upstream else { return Some((request, Some(upgrade))) };
         self.forward_own(upstream, upgrade, cx.out);
         Some((request, None))
@@ -263,6 +265,7 @@ impl Clients {
                     self.sessions.assign(session, timeout, is_connected.then_some(Speaker::Conn(conn)), now.monotonic);
                 }
                 if is_connected {
+                    self.sessions.record_activity(session, now.monotonic);
                     self.establish(session, Handshake { conn, timeout, read_only }, out);
                 }
             }

@@ -1,10 +1,14 @@
 //! Session liveness and ownership: which connection or learner may act for each session, and when it expires.
 
+mod expiry;
+
 use super::closed::ClosedSessions;
 use crate::input::Submitted;
 use crate::output::{CloseReason, Outputs};
-use crate::session::leases::Leases;
+use crate::session::holders::Holders;
+use crate::session::long_leases::LongLeases;
 use crate::session::tracker::Live;
+use crate::session::unconfirmed::Unconfirmed;
 use crate::session::{ExpiryBuckets, Speaker, Tracker};
 use hashbrown::HashMap;
 use oxkeeper_tree::Tree;
@@ -59,7 +63,15 @@ pub(crate) struct Sessions {
     has_local: bool,
     closed: ClosedSessions,
     /// Those of this server's learners. They last as long as its role.
-    pub(super) leases: Leases,
+    pub(super) long_leases: LongLeases,
+    /// On a leader.
+    pub holders: Option<Holders>,
+    /// On a learner with session leases. It outlasts a link, whose last reports may have been lost.
+    pub unconfirmed: Option<Unconfirmed>,
+    /// When the first expiry that a session lease has postponed is due.
+    postponed_until: Option<Millis>,
+    /// An expiry has been postponed for the report of a long lease's holder.
+    wants_reports: bool,
 }
 
 fn empty_tracker(tick: Millis) -> Tracker {
@@ -68,9 +80,19 @@ fn empty_tracker(tick: Millis) -> Tracker {
 
 impl Sessions {
     pub(super) fn new(tick: Millis) -> Sessions {
-        let (global, local) = (empty_tracker(tick), empty_tracker(tick));
-        let (connections, closed, leases) = Default::default();
-        Sessions { tick, connections, global, local, has_local: false, closed, leases }
+        Sessions {
+            tick,
+            connections: HashMap::default(),
+            global: empty_tracker(tick),
+            local: empty_tracker(tick),
+            has_local: false,
+            closed: ClosedSessions::default(),
+            long_leases: LongLeases::default(),
+            holders: None,
+            unconfirmed: None,
+            postponed_until: None,
+            wants_reports: false,
+        }
     }
 
     pub(super) fn enable_local(&mut self) {
@@ -151,7 +173,7 @@ impl Sessions {
     pub fn assign(&mut self, session: SessionId, timeout: Millis, owner: Option<Speaker>, now: Millis) {
         self.global.track(session, timeout, owner, now);
         if let Some(Speaker::Learner(link)) = owner {
-            self.leases.hold(link, session);
+            self.long_leases.hold(link, session);
         }
     }
 
@@ -166,7 +188,7 @@ impl Sessions {
     ) {
         for &(session, timeout) in listed {
             let Some(&live) = self.open(session) else { continue };
-            self.leases.hold(link, session);
+            self.long_leases.hold(link, session);
             match live.speaker {
                 Some(Speaker::Learner(owner)) if !is_gone(owner) => {}
                 None | Some(Speaker::Learner(_)) if live.timeout == timeout => self.global.set_owner(session, link),
@@ -181,7 +203,7 @@ impl Sessions {
         for &(session, remaining) in listed {
             if self.open(session).is_some() {
                 self.global.extend(session, remaining, now);
-                self.leases.take_over(link, session);
+                self.long_leases.take_over(link, session);
             }
         }
         self.global.review_postponed();
@@ -211,6 +233,9 @@ impl Sessions {
         now: Millis,
         out: &mut Outputs,
     ) {
+        if !self.is_local(session) {
+            self.record_activity(session, now);
+        }
         self.supersede(session, conn, out);
         self.connections.insert(conn, Connection::new(session, resumed_at));
         self.tracker_of(session).track(session, timeout, Some(Speaker::Conn(conn)), now);
@@ -283,7 +308,7 @@ impl Sessions {
 
     /// Forgets the session and closes its connection.
     pub(super) fn end(&mut self, session: SessionId, reason: CloseReason, out: &mut Outputs) {
-        self.leases.forget(session);
+        self.long_leases.forget(session);
         let Some(conn) = self.tracker_of(session).remove(session).and_then(|live| live.conn()) else { return };
         self.connections.remove(&conn);
         out.close(conn, reason);
@@ -298,10 +323,6 @@ impl Sessions {
 
     pub(super) fn record_closed(&mut self, session: SessionId, now: Millis) {
         self.closed.insert(session, now);
-    }
-
-    pub(super) fn expire_global(&mut self, now: Millis) -> Vec<SessionId> {
-        self.global.expire_unless(now, |session, live| self.leases.protects(session, live.deadline, live.timeout))
     }
 
     pub(super) fn expire_local(&mut self, now: Millis) -> Vec<SessionId> {

@@ -76,7 +76,7 @@ impl Clients {
     }
 
     /// The handshakes that wait for the leader, each with the session that it resumes, if any.
-    fn handshakes(&self, forwarded: &Forwarded) -> Vec<(SessionId, Handshake)> {
+    pub(super) fn handshakes(&self, forwarded: &Forwarded) -> Vec<(SessionId, Handshake)> {
         let creations = forwarded.creations().into_iter().filter(|new| self.sessions.session_of(new.conn).is_some());
         creations.map(|handshake| (SessionId::NONE, handshake)).chain(forwarded.revalidations()).collect()
     }

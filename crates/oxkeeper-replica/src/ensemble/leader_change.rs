@@ -29,6 +29,7 @@ impl Ensemble {
             (Message::Claim(listed), None) if self.consensus.serves_learner(link) => {
                 service.clients.sessions_mut().claim(link, &listed, cx.now.monotonic, |owner| !zab.has_link(owner));
             }
+            (Message::Lease(message), _) => self.on_session_lease_message(cx, service, link, message),
             (message, _) if message.needs_leases() => return self.on_lease_message(cx, service, link, message),
             (message, _) => {
                 let Service { clients, flight, .. } = service;
@@ -92,7 +93,7 @@ impl Ensemble {
         match action {
             Action::Switch { leader, is_drained } => {
                 self.failover.set_drained(is_drained);
-                self.lease.on_transfer(&self.consensus);
+                self.long_lease.on_transfer(&self.consensus);
                 self.drive(cx, service, Event::SwitchLeader { leader });
             }
             Action::AbandonSwitch => self.drive(cx, service, Event::AbandonSwitch),

@@ -8,7 +8,7 @@ use crate::pipeline::flight::Origin;
 use crate::service::Service;
 use crate::session::Speaker;
 use crate::step::Step;
-use oxkeeper_proto::extension::capability::LEASES;
+use oxkeeper_proto::extension::capability::{LEASES, SESSION_LEASES};
 use oxkeeper_proto::extension::message::Message;
 use oxkeeper_proto::quorum::{Packet, Revalidate};
 use oxkeeper_types::{Millis, SessionId, Zxid};
@@ -93,6 +93,8 @@ impl Ensemble {
             }
             clients.touch(session, cx.now);
             match live.speaker {
+                // The client would trust a response for longer than a later leader keeps its session.
+                _ if !clients.lease().covers(now, live.timeout) => {}
                 Some(Speaker::Learner(link))
                     if self.consensus.serves_learner(link) && self.consensus.supports(link, LEASES) =>
                 {
@@ -105,9 +107,9 @@ impl Ensemble {
         }
     }
 
-    /// On the leader: pings the learners at once if an expiry has just been postponed for their reports.
+    /// On the leader: pings the learners at once if an expiry has just been postponed for the reports of long leases.
     pub fn request_reports(&mut self, cx: &mut Step, service: &mut Service) {
-        if service.clients.sessions().global().has_postponed() && service.clients.has_lease() {
+        if service.clients.sessions_mut().take_report_request() {
             self.confirm_leadership(cx, service);
         }
     }
@@ -124,15 +126,23 @@ impl Ensemble {
         let from_leader = zab.leader_link() == Some(link);
         match message {
             Message::Renew { sent, reported } if self.consensus.serves_learner(link) || zab.serves_observer(link) => {
-                if let Some(leader) = zab.leader_link().filter(|_| !clients.leases().has_holder(link)) {
+                if let Some(leader) = zab.leader_link().filter(|_| !clients.long_leases().has_holder(link)) {
+                    self.long_lease.begin_renewing(cx, leader);
                     let observer = zab.report().learners.into_iter().find(|observer| observer.link == link);
                     observer.into_iter().for_each(|observer| Message::Joined(observer.server).send(leader, cx.out));
                 }
-                self.lease.review(cx, &self.consensus, clients);
-                self.lease.grant(cx, clients, link, zab.learner_of(link), (sent, reported));
+                self.long_lease.review(cx, &self.consensus, clients);
+                self.long_lease.grant(cx, clients, link, zab.learner_of(link), (sent, reported));
+                // Such a learner requests a long lease only for its observers.
+                if self.consensus.supports(link, SESSION_LEASES) {
+                    clients.long_leases_mut().on_observer_joined(link);
+                }
             }
-            Message::Joined(observer) if self.consensus.serves_learner(link) => self.lease.on_joined(observer),
-            Message::Grant { end, sent } if from_leader => self.lease.on_grant(cx, clients, end, sent),
+            Message::Joined(observer) if self.consensus.serves_learner(link) => {
+                clients.long_leases_mut().on_observer_joined(link);
+                self.long_lease.on_joined(observer);
+            }
+            Message::Grant { end, sent } if from_leader => self.long_lease.on_grant(cx, clients, end, sent),
             Message::Remaining(listed) if self.consensus.serves_learner(link) => {
                 clients.sessions_mut().take_over(link, &listed, cx.now.monotonic);
             }

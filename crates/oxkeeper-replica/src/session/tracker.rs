@@ -63,21 +63,14 @@ pub struct Tracker {
     buckets: BTreeMap<Millis, HashSet<SessionId, Hasher>>,
     /// The buckets up to this deadline hold only sessions whose expiry was postponed.
     postponed_through: Option<Millis>,
-    /// The last call of [`Tracker::expire_unless`] postponed a session.
-    has_postponed: bool,
 }
 
 impl Tracker {
     /// Gives every known session its full timeout, as a server does when it starts or becomes the leader.
     pub fn new(tick: Millis, known: impl Iterator<Item = (SessionId, Millis)>, now: Millis) -> Tracker {
         assert!(tick.0 > 0, "tick of {} ms", tick.0);
-        let mut tracker = Tracker {
-            tick,
-            sessions: HashMap::default(),
-            buckets: BTreeMap::new(),
-            postponed_through: None,
-            has_postponed: false,
-        };
+        let mut tracker =
+            Tracker { tick, sessions: HashMap::default(), buckets: BTreeMap::new(), postponed_through: None };
         for (session, timeout) in known {
             tracker.track(session, timeout, None, now);
         }
@@ -178,15 +171,13 @@ impl Tracker {
     pub(crate) fn expire_unless(
         &mut self,
         now: Millis,
-        is_protected: impl Fn(SessionId, &Live) -> bool,
+        mut is_protected: impl FnMut(SessionId, &Live) -> bool,
     ) -> Vec<SessionId> {
         let mut due = Vec::new();
-        self.has_postponed = false;
         while let Some(deadline) = self.next_bucket().filter(|deadline| *deadline + Millis(TOUCH_DELAY_MS_MAX) <= now) {
             let (start, bucket) = (due.len(), self.buckets.get_mut(&deadline).expect("found above"));
             due.extend(bucket.extract_if(|session| !is_protected(*session, &self.sessions[session])));
             due[start..].sort_unstable();
-            self.has_postponed |= !bucket.is_empty();
             if bucket.is_empty() {
                 self.buckets.remove(&deadline);
             }
@@ -204,10 +195,6 @@ impl Tracker {
     /// When [`Tracker::expire`] has something to do next.
     pub fn next_deadline(&self) -> Option<Millis> {
         self.next_bucket().map(|deadline| deadline + Millis(TOUCH_DELAY_MS_MAX))
-    }
-
-    pub(crate) fn has_postponed(&self) -> bool {
-        self.has_postponed
     }
 
     /// Makes the postponed sessions due again.

@@ -1,11 +1,15 @@
 //! Servers in one thread, with ordered links, instant disks and a clock that advances when they are idle. The
 //! faults are stopped servers, lost packets and stalled disks; the simulator covers the rest.
 
+mod leases;
+
 use bytes::Bytes;
 use oxkeeper_proto::client::{ConnectRequest, ConnectResponse, ReplyHeader};
+use oxkeeper_proto::extension::capability::SESSION_LEASES;
 use oxkeeper_proto::frame::{self, Frame};
 use oxkeeper_proto::jute::{Reader, Writer};
 use oxkeeper_proto::quorum::{LEARNER_PROTOCOL, LearnerInfo, Packet};
+use oxkeeper_replica::lease_io::LeaseEvent;
 use oxkeeper_replica::pipeline::route::{Route, route};
 use oxkeeper_replica::state::Caller;
 use oxkeeper_replica::transfer::is_transfer_packet;
@@ -54,6 +58,7 @@ pub struct Server {
 enum Event {
     Input(Input),
     Image(LinkId, Vec<u8>),
+    Lease(LeaseEvent),
 }
 
 pub struct Cluster {
@@ -85,6 +90,10 @@ pub struct Cluster {
     pub links_closed: usize,
     /// Servers that send ZooKeeper's protocol version, without capability flags, and know no leases.
     pub legacy: Vec<i64>,
+    /// Servers that know only long leases, as release 0.1.2 does.
+    pub previous_release: Vec<i64>,
+    /// `syncLimit` on the next server that starts.
+    pub sync_limit: u32,
     /// A server that accepts connections and processes nothing.
     pub frozen: Option<i64>,
     /// A server that receives nothing from its peers.
@@ -130,6 +139,8 @@ impl Cluster {
             behind: None,
             links_closed: 0,
             legacy: Vec::new(),
+            previous_release: Vec::new(),
+            sync_limit: 5,
             frozen: None,
             isolated: None,
             partitioned: Vec::new(),
@@ -154,6 +165,7 @@ impl Cluster {
         state.tree.set_last_processed(last_logged);
         let mut zab = ZabOptions::new(ServerId(id), self.ensemble.clone());
         (zab.tick, zab.reconfig_enabled) = (options.tick, options.reconfig_enabled);
+        zab.sync_limit = self.sync_limit;
         let durable = Durable {
             accepted_epoch: Epoch(0),
             current_epoch: Epoch(0),
@@ -300,6 +312,7 @@ impl Cluster {
                 }
                 self.input(id, input);
             }
+            Event::Lease(event) => self.lease_event(id, event),
             Event::Image(link, bytes) => {
                 let server = self.servers.get_mut(&id).expect("up");
                 let zxid = server.announced.take().expect("an image follows its packet");
@@ -341,6 +354,7 @@ impl Cluster {
     }
 
     fn dispatch(&mut self, id: i64, Effects { io: mut out, signals, .. }: Effects) {
+        self.dispatch_leases(id, signals.leases);
         let server = self.servers.get_mut(&id).expect("it runs");
         server.signals.transfer_events.extend(signals.transfer_events);
         server.signals.failover_events.extend(signals.failover_events);
@@ -442,11 +456,17 @@ impl Cluster {
             }
             PeerOutput::Send { link, mut packet } => {
                 if let Packet::FollowerInfo { info: LearnerInfo { protocol_version, .. }, .. }
+                | Packet::ObserverInfo { info: LearnerInfo { protocol_version, .. }, .. }
                 | Packet::LeaderInfo { protocol_version, .. } = &mut packet
                 {
                     *protocol_version &= match () {
                         () if self.legacy.contains(&id) => LEARNER_PROTOCOL,
-                        () if recipient.is_some_and(|to| self.legacy.contains(&to)) => !LEASES,
+                        () if recipient.is_some_and(|to| self.legacy.contains(&to)) => {
+                            !(LEASES | SESSION_LEASES.bits())
+                        }
+                        () if self.previous_release.iter().any(|old| *old == id || Some(*old) == recipient) => {
+                            !SESSION_LEASES.bits()
+                        }
                         () => !0,
                     };
                 }

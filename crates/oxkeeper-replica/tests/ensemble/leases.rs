@@ -1,4 +1,4 @@
-//! A client is told before its session can expire, and a dead session still expires. A tick is 1 s, and `syncLimit` 5.
+//! The long leases of release 0.1.2, and the detection of a silent leader. A tick is 1 s, and `syncLimit` 5.
 
 use super::failover::keeping;
 use super::*;
@@ -6,15 +6,25 @@ use oxkeeper_proto::election::{Notification, PeerState};
 use oxkeeper_replica::FailoverEvent;
 use oxkeeper_types::{Epoch, ServerId};
 
-const TICK: i64 = 1000;
+pub const TICK: i64 = 1000;
 /// `syncLimit` plus one tick, and a sixteenth for drift.
 const LEASE_WAIT: i64 = 6375;
 /// Rounding up to a tick, the wait for late activity, and the step of the cluster's clock.
-const ROUNDING: i64 = TICK + 100 + 10;
+pub const ROUNDING: i64 = TICK + 100 + 10;
 
 /// An ensemble whose sessions have this timeout. Its leader is the last voter.
 fn ensemble(voters: i64, observers: i64, timeout: i64) -> Cluster {
+    ensemble_with(voters, observers, timeout, &[])
+}
+
+/// The same with long leases only.
+fn previous_release(voters: i64, observers: i64, timeout: i64) -> Cluster {
+    ensemble_with(voters, observers, timeout, &Vec::from_iter(1..=voters + observers))
+}
+
+fn ensemble_with(voters: i64, observers: i64, timeout: i64, previous_release: &[i64]) -> Cluster {
     let (c, leader) = keeping(voters, observers, |c, _| {
+        c.previous_release = previous_release.to_vec();
         (c.options.session_timeout_min, c.options.session_timeout_max) = (Millis(timeout), Millis(timeout));
         c.observer_masters = observers > 0;
     });
@@ -22,12 +32,12 @@ fn ensemble(voters: i64, observers: i64, timeout: i64) -> Cluster {
     c
 }
 
-fn wait(c: &mut Cluster, ms: i64) {
+pub fn wait(c: &mut Cluster, ms: i64) {
     let end = c.now.monotonic + Millis(ms);
     c.run_until("the time", |c| c.now.monotonic >= end);
 }
 
-fn is_alive(c: &Cluster, id: i64, session: SessionId) -> bool {
+pub fn is_alive(c: &Cluster, id: i64, session: SessionId) -> bool {
     c.servers[&id].state.tree.sessions().contains(session)
 }
 
@@ -43,7 +53,7 @@ fn ping_until_closed(c: &mut Cluster, (id, conn, session): (i64, ConnId, Session
     (c.now.monotonic - start).0
 }
 
-fn time_to_expiry(c: &mut Cluster, id: i64, session: SessionId) -> i64 {
+pub fn time_to_expiry(c: &mut Cluster, id: i64, session: SessionId) -> i64 {
     let start = c.now.monotonic;
     c.run_until("the expiry", |c| !is_alive(c, id, session));
     (c.now.monotonic - start).0
@@ -56,7 +66,7 @@ fn clients_of_a_minority_have_a_full_timeout_to_move() {
         [(3, &[3], 3), (3, &[1], 1), (5, &[1, 5], 1), (5, &[1, 5], 5), (5, &[1, 2], 2)];
     for (voters, minority, id) in cases {
         for timeout in [2 * TICK, 5 * TICK, 20 * TICK] {
-            let mut c = ensemble(voters, 0, timeout);
+            let mut c = previous_release(voters, 0, timeout);
             let majority: Vec<i64> = (1..=voters).filter(|id| !minority.contains(id)).collect();
             let (conn, session, _) = c.session(id);
             wait(&mut c, 700);
@@ -72,7 +82,7 @@ fn clients_of_a_minority_have_a_full_timeout_to_move() {
 
 #[test]
 fn follower_of_a_deposed_leader_stops_when_the_leaders_lease_ends() {
-    let mut c = ensemble(5, 0, 2 * TICK);
+    let mut c = previous_release(5, 0, 2 * TICK);
     let (conn, session, _) = c.session(1);
     c.partition(&[1, 5], &[2, 3, 4]);
     for _ in 0..8 {
@@ -90,7 +100,7 @@ fn follower_of_a_deposed_leader_stops_when_the_leaders_lease_ends() {
 
 #[test]
 fn clients_of_an_isolated_observer_behind_a_master_have_a_full_timeout_to_move() {
-    let mut c = ensemble(3, 1, 2 * TICK);
+    let mut c = previous_release(3, 1, 2 * TICK);
     let (conn, session, _) = c.session(4);
     wait(&mut c, 700);
     c.partition(&[4], &[1, 2, 3]);
@@ -130,7 +140,7 @@ fn leader_keeps_its_lease_while_the_follower_that_it_needs_synchronises() {
 #[test]
 fn observer_that_lags_by_more_than_a_lease_keeps_its_clients() {
     for interval in [TICK / 2, TICK, 2 * TICK] {
-        let mut c = ensemble(3, 1, 10 * TICK);
+        let mut c = previous_release(3, 1, 10 * TICK);
         let (conn, session, _) = c.session(4);
         c.lagging = Some(4);
         for _ in 0..40 {
@@ -156,7 +166,7 @@ fn silent_follower_delays_only_its_own_sessions() {
 #[test]
 fn new_leader_waits_for_earlier_leases_until_every_member_has_joined() {
     for returns in [false, true] {
-        let mut c = ensemble(3, 1, 4 * TICK);
+        let mut c = previous_release(3, 1, 4 * TICK);
         let (_, session, _) = c.session(3);
         c.run_until("delivery", Cluster::is_idle);
         c.kill(3);
@@ -172,7 +182,7 @@ fn new_leader_waits_for_earlier_leases_until_every_member_has_joined() {
 
 #[test]
 fn dead_session_expires_although_its_follower_keeps_reconnecting() {
-    let mut c = ensemble(3, 0, 5 * TICK);
+    let mut c = previous_release(3, 0, 5 * TICK);
     let ((_, dead, _), (conn, live, _)) = (c.session(1), c.session(1));
     for elapsed in 1..=12 {
         c.input(1, Input::Touched(vec![live]));

@@ -556,6 +556,9 @@ fn close_text(port: &ClientPort, reason: CloseReason) -> End {
         CloseReason::SessionOfEnsemble => {
             "a read-only server cannot resume the session; the client must try another server".into()
         }
+        CloseReason::NotServing if !is_held(port) && port.serving.lacks_lease(Millis(0)) => {
+            NotServing::NoLease.to_string()
+        }
         CloseReason::NotServing => port.serving.admission().err().unwrap_or(NotServing::NoLeader).to_string(),
     })
 }

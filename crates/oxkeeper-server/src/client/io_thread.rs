@@ -178,6 +178,7 @@ impl IoThread {
         let mut thread = lock(&thread);
         let slots: Vec<usize> = thread.connections.iter().map(|(slot, _)| slot).collect();
         slots.into_iter().for_each(|slot| thread.close(slot));
+        port.core.put_one(CoreEvent::Input(Input::Touched(std::mem::take(&mut thread.scratch.touched))));
     }
 
     pub(super) fn poll(&self) -> &Poll {

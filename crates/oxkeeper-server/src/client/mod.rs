@@ -11,6 +11,7 @@ mod host;
 pub mod io_thread;
 pub(crate) mod keeper;
 mod large_read;
+mod lease;
 mod limits;
 pub mod port;
 mod protocol;

@@ -18,6 +18,7 @@ use oxkeeper_machine::sync::{MutexGuard, RwLockReadGuard};
 use oxkeeper_proto::client::ConnectRequest;
 use oxkeeper_proto::extension::command::IncidentQuery;
 use oxkeeper_proto::frame::FourLetterWord;
+use oxkeeper_replica::lease_io::Permit;
 use oxkeeper_replica::namespaces::Namespaces;
 use oxkeeper_replica::output::Mode;
 use oxkeeper_replica::read::{ReadDone, ReadRequest};
@@ -72,7 +73,7 @@ impl Connection {
     ) -> Result<usize, End> {
         let start = port.serving.clock.micros();
         let now = to_millis(start);
-        let has_lease = port.serving.mode.has_lease(now);
+        let permit = self.permit(port, now);
         let has_limits = port.core.incidents.limits.generation() != 0;
         scratch.sampler.advance(start);
         let mut reading = Reading::default();
@@ -95,8 +96,10 @@ impl Connection {
             };
             let done = match message {
                 Message::Request(request) if !self.has_session() => self.take_sessionless(port, &request, out),
-                // The core closes the connection, or wakes it if the lease is renewed first.
-                Message::Request(_) | Message::Oversized(_) if !has_lease => Ok(false),
+                Message::Request(_) | Message::Oversized(_) if permit != Permit::Now => {
+                    self.await_lease(port, permit);
+                    Ok(false)
+                }
                 Message::Request(request) => {
                     match if has_limits { self.pace(port, scratch, &request, out) } else { Ok(true) } {
                         Ok(true) => self.take_request(port, scratch, request, now, &mut reading, out),

@@ -3,6 +3,7 @@
 use crate::client::port::ClientPort;
 use crate::client::sender::answer;
 use crate::core::budgets::Budgets;
+use crate::core::leases;
 use crate::core::probe::{Connections, Probe};
 use crate::core::replica::CoreReplica;
 use crate::core::transfer::Transfers;
@@ -307,6 +308,7 @@ impl<R: CoreReplica + 'static> EventLoop<R> {
     fn dispatch(&mut self) {
         self.ask_disk();
         if let Some(peers) = &mut self.peers {
+            peers.carry_out_leases(&mut self.effects.signals.leases);
             peers.carry_out(&mut self.effects.io.peers, &self.effects.io.last);
         }
         self.effects.io.clear();
@@ -377,12 +379,7 @@ impl<R: CoreReplica + 'static> EventLoop<R> {
         if let Some(accepts_writes) = signals.keeper_writes.take() {
             share.port.on_new_leader(accepts_writes);
         }
-        if let Some(end) = signals.lease_end.take()
-            && share.serving.mode.set_lease_end(end) <= share.serving.clock.monotonic()
-        {
-            // Requests may have waited since the previous lease ended.
-            links.iter().for_each(|(conn, link)| dirty[link.thread].push(*conn));
-        }
+        leases::publish(signals, &share.serving, links, |link| dirty[link.thread].push(link.conn));
         for control in &out.controls {
             let (conn, notice) = match *control {
                 Control::Established { conn, session, timeout } => (conn, Notice::Established { session, timeout }),

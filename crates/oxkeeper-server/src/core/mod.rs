@@ -2,6 +2,7 @@
 
 mod budgets;
 pub mod event_loop;
+mod leases;
 mod probe;
 pub mod replica;
 mod transfer;

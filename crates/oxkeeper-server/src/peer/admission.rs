@@ -41,7 +41,7 @@ impl Peers {
         }
     }
 
-    fn request(&self, peer: ServerId, request: StatusRequest) {
+    pub(super) fn request(&self, peer: ServerId, request: StatusRequest) {
         let mut requests = lock(&self.shared.status_requests);
         if !requests.contains(&(peer, request)) {
             requests.push((peer, request));

@@ -120,6 +120,9 @@ pub fn answer(shared: &Arc<PeerShared>, socket: TcpStream, address: SocketAddr, 
     if (after, before) == oxkeeper_proto::extension::query::RANGE {
         return queries::respond(shared, socket, address);
     }
+    if (after, before) == oxkeeper_proto::extension::lease::RANGE {
+        return super::lease_connections::accept(shared, socket, address);
+    }
     if shared.is_answering.swap(true, SeqCst) {
         return tracing::info!("refused a repair request from {address}: another one is in progress");
     }

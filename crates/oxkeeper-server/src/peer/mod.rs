@@ -18,6 +18,7 @@
 //! | [`history_reader`] | Reads the log for a lagging learner |
 //! | [`lost_txns`] | Repairs a gap in a member's log |
 //! | `queries` | Incident queries between members |
+//! | `lease_connections` | Carries lease messages while a quorum link is congested or down |
 //! | `role_events` | Records elections and membership changes |
 //! | `admission` | Carries out what the replica has decided about its peers' histories |
 //! | [`directory`] | The members' current addresses |
@@ -35,6 +36,7 @@ pub mod history_reader;
 pub mod intake;
 pub mod learner_dial;
 pub mod learner_listener;
+mod lease_connections;
 pub mod link;
 mod link_stats;
 pub mod link_threads;

@@ -40,7 +40,7 @@ fn query_at(shared: &PeerShared, place: &Place, query: &[u8]) -> io::Result<Vec<
     let (mut greeting, mut ready) = (Vec::new(), [0; READY.len()]);
     write_lost(shared.options.me, RANGE.0, RANGE.1, &mut greeting);
     shared.auth.initiate(&socket, &greeting, &place.host, &shared.directory.get().addresses(), deadline)?;
-    socket.set_read_timeout(Some(TIMEOUT)).and_then(|()| socket.set_write_timeout(Some(TIMEOUT)))?;
+    set_timeouts(&socket, TIMEOUT)?;
     match (&socket).read_exact(&mut ready) {
         Ok(()) if ready == READY => write_frame(&socket, query).and_then(|()| read_frame(&socket, RESPONSE_BYTES_MAX)),
         Ok(()) if ready == BUSY => Err(io::Error::other("it has too many queries in progress")),
@@ -58,7 +58,7 @@ pub(super) fn respond(shared: &PeerShared, socket: TcpStream, address: SocketAdd
     let exchange = move || {
         served.set_nonblocking(false)?;
         served.set_nodelay(true)?;
-        served.set_read_timeout(Some(TIMEOUT)).and_then(|()| served.set_write_timeout(Some(TIMEOUT)))?;
+        set_timeouts(&served, TIMEOUT)?;
         (&*served).write_all(&READY)?;
         write_frame(&served, &service.respond_to_peer(&read_frame(&served, QUERY_BYTES_MAX)?))
     };
@@ -69,13 +69,18 @@ pub(super) fn respond(shared: &PeerShared, socket: TcpStream, address: SocketAdd
     }
 }
 
-fn write_frame(mut socket: &TcpStream, body: &[u8]) -> io::Result<()> {
+pub(super) fn set_timeouts(socket: &TcpStream, timeout: Duration) -> io::Result<()> {
+    socket.set_read_timeout(Some(timeout))?;
+    socket.set_write_timeout(Some(timeout))
+}
+
+pub(super) fn write_frame(mut socket: &TcpStream, body: &[u8]) -> io::Result<()> {
     let mut framed = Vec::new();
     frame::append(&mut framed, |framed| framed.extend_from_slice(body));
     socket.write_all(&framed).and_then(|()| socket.flush())
 }
 
-fn read_frame(mut socket: &TcpStream, bytes_max: usize) -> io::Result<Vec<u8>> {
+pub(super) fn read_frame(mut socket: &TcpStream, bytes_max: usize) -> io::Result<Vec<u8>> {
     let (mut length, mut body) = ([0; 4], Vec::new());
     socket.read_exact(&mut length)?;
     let length = u32::from_be_bytes(length) as usize;

@@ -3,6 +3,7 @@
 use super::address::Resolved;
 use super::auth::PeerAuth;
 use super::directory::CurrentDirectory;
+use super::lease_connections::LeaseConnections;
 use super::link::PeerLink;
 use super::options::PeerOptions;
 use crate::observability::metrics::Metrics;
@@ -35,6 +36,7 @@ pub struct PeerShared {
     /// `messageTracker.BufferSize`, if the tracker is enabled.
     pub(crate) tracked_messages: std::sync::OnceLock<usize>,
     pub(super) status_requests: Mutex<Vec<(ServerId, StatusRequest)>>,
+    pub(super) lease_connections: LeaseConnections,
     /// Work for the `peers` thread.
     pub inbox: Mutex<PollInbox>,
     pub waker: Waker,
@@ -46,11 +48,15 @@ pub struct PeerShared {
     pub(crate) first_membership: Zxid,
 }
 
-/// What admission requests of an election connection.
+/// What the core requests of an election connection.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum StatusRequest {
-    Send { wants_response: bool },
+    Send {
+        wants_response: bool,
+    },
     Disconnect,
+    /// Replace it, without reporting the peer as down.
+    Redial,
 }
 
 /// Work that other threads queue for the `peers` thread.
@@ -90,6 +96,7 @@ impl PeerShared {
             is_serving_follower: AtomicBool::new(false),
             oracle_path: None,
             status_requests: Mutex::default(),
+            lease_connections: LeaseConnections::default(),
             inbox: Mutex::default(),
             waker,
             dial: Mutex::new(0),

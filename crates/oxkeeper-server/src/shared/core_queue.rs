@@ -12,7 +12,7 @@ use crate::shared::transfer::TransferMailbox;
 use crate::util::clock::Clock;
 use crate::util::lock::lock;
 use crate::util::supervisor::Supervisor;
-use oxkeeper_machine::sync::mpsc::Sender;
+use oxkeeper_machine::sync::mpsc::{Sender, channel};
 use oxkeeper_machine::sync::{Arc, Mutex, PoisonError, RwLock};
 use oxkeeper_machine::time::Duration;
 use oxkeeper_proto::quorum::Packet;
@@ -142,6 +142,17 @@ impl CoreQueue {
     pub(crate) fn enqueue_all(&self, events: impl IntoIterator<Item: Into<QueuedEvent>>) {
         let has_role = self.combiner.put_all(events.into_iter().map(Into::into), Who::CoreThread);
         assert!(!has_role, "the role must go to the core thread");
+    }
+    /// Queues `event`, and waits briefly until its packets have been sent.
+    pub(crate) fn run_to_completion(&self, event: Event) {
+        self.enqueue(event);
+
+        // The first report may come from the event's own round, which sends its packets last.
+        for _ in 0..2 {
+            let (sender, report) = channel();
+            self.enqueue(CoreEvent::Report(sender));
+            drop(report.recv_timeout(SLEEP_MAX));
+        }
     }
     pub fn put_one(&self, event: CoreEvent) {
         self.put(&mut vec![event]);

@@ -9,6 +9,7 @@ use oxkeeper_machine::sync::atomic::{
     Ordering::{Acquire, Relaxed, Release, SeqCst},
 };
 use oxkeeper_machine::sync::{Arc, Mutex};
+use oxkeeper_replica::lease_io::{ServerLease, UNLIMITED};
 use oxkeeper_replica::output::Mode;
 use oxkeeper_replica::state::WatchAccess;
 use oxkeeper_replica::{Options, State, WatchTable};
@@ -66,11 +67,16 @@ impl ServerState {
             _ if self.is_stopping() => Err(NotServing::Stopping),
             Mode::Looking => Err(NotServing::NoLeader),
             Mode::ReadOnly if self.history.member.is_excluded.load(Relaxed) => Err(NotServing::OtherHistory),
-            _ if !self.mode.has_lease(self.clock.monotonic()) => Err(NotServing::NoLease),
+            _ if self.lacks_lease(self.options.session_timeout_max) => Err(NotServing::NoLease),
             _ if self.history.member.is_withheld.load(Relaxed) => Err(NotServing::DigestMismatch),
             Mode::Leader if !self.options.leader_serves => Err(NotServing::DedicatedLeader),
             Mode::Standalone | Mode::Leader | Mode::Follower | Mode::Observer | Mode::ReadOnly => Ok(()),
         }
+    }
+    /// Whether the leases keep clients with this session timeout away.
+    pub(crate) fn lacks_lease(&self, timeout: Millis) -> bool {
+        let now = self.clock.monotonic();
+        !self.mode.has_long_lease(now) || self.mode.session_lease().evicts(now, timeout)
     }
     /// Whether clients are admitted.
     pub fn is_serving(&self) -> bool {
@@ -102,6 +108,8 @@ pub struct SharedMode {
     has_synchronised: AtomicBool,
     /// On the monotonic clock. I/O threads check it themselves, because the core may be blocked.
     lease_end: AtomicI64,
+    /// [`ServerLease::base`]
+    lease_base: AtomicI64,
 }
 
 impl SharedMode {
@@ -109,7 +117,8 @@ impl SharedMode {
         let shared = SharedMode {
             current: AtomicU8::default(),
             has_synchronised: AtomicBool::new(false),
-            lease_end: AtomicI64::new(i64::MAX),
+            lease_end: AtomicI64::new(UNLIMITED.0),
+            lease_base: AtomicI64::new(UNLIMITED.0),
         };
         shared.set(mode);
         shared
@@ -122,8 +131,18 @@ impl SharedMode {
         self.current.store(mode as u8, Release);
     }
     #[inline]
-    pub(crate) fn has_lease(&self, now: Millis) -> bool {
+    pub(crate) fn has_long_lease(&self, now: Millis) -> bool {
         now.0 < self.lease_end.load(SeqCst)
+    }
+
+    #[inline]
+    pub(crate) fn session_lease(&self) -> ServerLease {
+        ServerLease { base: Millis(self.lease_base.load(SeqCst)) }
+    }
+
+    /// Returns the previous lease.
+    pub(crate) fn set_session_lease(&self, lease: ServerLease) -> ServerLease {
+        ServerLease { base: Millis(self.lease_base.swap(lease.base.0, SeqCst)) }
     }
 
     /// Returns the previous end.

@@ -15,7 +15,9 @@ use oxkeeper_machine::sync::Arc;
 use oxkeeper_machine::sync::atomic::Ordering::Relaxed;
 use oxkeeper_machine::thread::Member;
 use oxkeeper_machine::time::Duration;
+use oxkeeper_replica::Event;
 use oxkeeper_replica::auth::SessionPasswords;
+use oxkeeper_replica::lease_io::LeaseEvent;
 use oxkeeper_replica::output::Mode;
 use std::net::SocketAddr;
 
@@ -105,6 +107,7 @@ impl Instance {
         self.io_threads.iter().for_each(|thread| supervisor.join(*thread));
         self.port.sasl_workers.stop();
         if let Some((peers, thread)) = &self.peers {
+            self.context.core.run_to_completion(Event::Lease(LeaseEvent::Stopping));
             peers.stop();
             supervisor.join(*thread);
         }

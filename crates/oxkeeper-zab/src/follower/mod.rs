@@ -35,6 +35,8 @@ pub(crate) struct Follower {
     observer: bool,
     /// The time of the leader's last packet, or of the dial.
     heard: Millis,
+    /// See [`crate::Event::LeaderResponded`].
+    responded_at: Millis,
     /// Reset by every packet from the leader.
     suspicion: Suspicion,
     /// See [`Follower::epoch_began`].
@@ -74,6 +76,7 @@ impl Follower {
             source,
             observer,
             heard: now,
+            responded_at: now,
             suspicion: Suspicion::default(),
             epoch_began: None,
             switch: None,
@@ -264,7 +267,15 @@ impl Follower {
 
     /// Learners synchronise independently, so probing makes sense only in broadcast.
     fn next_probe_at(&self, core: &Core) -> Option<Millis> {
-        (self.serves() && (core.leaves_early || self.observer)).then(|| self.suspicion.next_probe_at(core, self.heard))
+        let usual = (core.leaves_early || self.observer).then(|| core.suspicion_time());
+        let silence = usual.into_iter().chain(core.suspicion_limit).min().filter(|_| self.serves())?;
+
+        Some(self.suspicion.next_probe_at(core, self.heard.max(self.responded_at) + silence))
+    }
+
+    pub fn on_leader_responded(&mut self, now: Millis) {
+        self.responded_at = now;
+        self.suspicion.reset();
     }
 
     /// Whether `voter` is being probed about a silent leader.

@@ -29,9 +29,9 @@ pub(super) struct Suspicion {
 }
 
 impl Suspicion {
-    /// When the next probe is due. `heard` is the time of the leader's last packet.
-    pub(super) fn next_probe_at(&self, core: &Core, heard: Millis) -> Millis {
-        self.probed.map_or(heard + core.suspicion_time(), |probed| probed + core.probe_interval())
+    /// When the next probe is due. The first is due at `suspect_at`.
+    pub(super) fn next_probe_at(&self, core: &Core, suspect_at: Millis) -> Millis {
+        self.probed.map_or(suspect_at, |probed| probed + core.probe_interval())
     }
 
     /// Runs for every packet, and even empty B-trees are slow to drop.

@@ -105,11 +105,12 @@ impl Learner {
         (!self.observer && self.is_synced()).then_some(self.acked)
     }
 
-    /// The latest time at which it is known to have followed. A voter without leases sends nothing while it synchronises, so it
-    /// counts until it times out, as in ZooKeeper.
+    /// The latest time at which it is known to have followed. A voter without leases counts as in ZooKeeper: from any
+    /// packet, because its PINGs wait behind proposals, and throughout its synchronisation, in which it sends nothing.
     pub fn evidence(&self, now: Millis) -> Option<Millis> {
         let at = self.followed_at.filter(|_| !self.observer)?;
-        Some(if self.has_leases || self.is_synced() { at } else { now })
+        let heard = if self.is_synced() { self.heard } else { now };
+        Some(if self.has_leases { at } else { heard })
     }
 
     pub fn enter(&mut self, state: State, now: Millis) {

@@ -72,14 +72,29 @@ impl Leader {
         self.update_led_at(core, now);
     }
 
-    /// Finds the latest time at which a quorum still followed this server.
+    pub fn on_followed(&mut self, core: &Core, now: Millis, server: ServerId, at: Millis) {
+        for learner in self.learners.values_mut().filter(|learner| learner.id == server) {
+            learner.followed_at = learner.followed_at.map(|known| known.max(at));
+        }
+        self.update_led_at(core, now);
+    }
+
     pub(super) fn update_led_at(&mut self, core: &Core, now: Millis) {
-        let followers = self.learners.values().filter_map(|learner| Some((learner.id, learner.evidence(now)?)));
+        self.led_at = self.find_led_at(core, now, |_, _| false);
+    }
+
+    /// The latest time at which a quorum still followed this server.
+    pub fn find_led_at(&self, core: &Core, now: Millis, presumed: impl Fn(ServerId, LinkId) -> bool) -> Millis {
+        let followers = self.learners.iter().filter_map(|(link, learner)| {
+            let at = learner.evidence(now)?;
+            Some((learner.id, if presumed(learner.id, *link) { now } else { at }))
+        });
         let times: Vec<_> = followers.chain([(core.me(), now)]).collect();
+
         let has_quorum = |since: &Millis| {
             core.quorums().contains_where(|voter| times.iter().any(|(id, at)| *id == voter && at >= since))
         };
-        self.led_at = times.iter().map(|(_, at)| *at).filter(has_quorum).fold(self.led_at, Millis::max);
+        times.iter().map(|(_, at)| *at).filter(has_quorum).fold(self.led_at, Millis::max)
     }
 
     pub fn next_deadline(&self, core: &Core) -> Millis {

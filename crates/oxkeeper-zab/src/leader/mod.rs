@@ -298,7 +298,7 @@ impl Leader {
             (State::Synced, Packet::Ack { zxid }) if zxid.counter() != 0 => self.on_ack(core, link, *zxid, out),
             (State::Broadcast(progress), Packet::Ping { .. }) => {
                 if let Some(sent) = progress.on_ping()? {
-                    learner.followed_at = Some(sent);
+                    learner.followed_at = learner.followed_at.max(Some(sent));
                     self.update_led_at(core, now);
                 }
                 self.check_confirmation(core, out);

@@ -36,6 +36,12 @@ impl FailoverMetrics {
                      the network between the servers, and whether this one lags"
                 );
             }
+            FailoverEvent::Evicted { connections } => {
+                return tracing::warn!(
+                    "closed {connections} client connections: no quorum has confirmed this server for half of their session \
+                     timeout. Check the network between the servers, on the quorum port and the election port"
+                );
+            }
             FailoverEvent::LeaseRenewed => {
                 return tracing::info!("a quorum has confirmed the leader; serving clients again");
             }

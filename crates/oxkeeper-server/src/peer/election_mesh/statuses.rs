@@ -50,6 +50,11 @@ impl Mesh {
                 }
                 (StatusRequest::Send { wants_response: true }, None) => self.dial(registry, server),
                 (StatusRequest::Disconnect, Some(slot)) => self.close(registry, slot, "it holds another history"),
+                (StatusRequest::Redial, Some(slot)) => {
+                    self.peers.entry(server).and_modify(|peer| peer.link = None);
+                    self.forget(registry, slot);
+                    self.dial(registry, server);
+                }
                 _ => {}
             }
         }

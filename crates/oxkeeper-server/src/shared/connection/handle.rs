@@ -7,6 +7,7 @@ use crate::shared::state::{Lent, Outbox};
 use oxkeeper_machine::sync::atomic::{AtomicBool, AtomicI32, AtomicI64, AtomicU32, AtomicU64, Ordering::Relaxed};
 use oxkeeper_machine::sync::{Arc, Mutex};
 use oxkeeper_replica::CloseReason;
+use oxkeeper_replica::lease_io::UNLIMITED;
 use oxkeeper_types::{ConnId, Millis, SessionId};
 use std::net::SocketAddr;
 
@@ -35,6 +36,8 @@ pub struct ConnectionHandle {
     /// `None` before the handshake, and with `incidentCommands=false`.
     pub(crate) client: Mutex<Option<Arc<Client>>>,
     pub(crate) buffered: Buffered,
+    /// The end of its own session lease, on the monotonic clock.
+    pub(crate) lease_end: AtomicI64,
     pub outbox: Outbox<Notice>,
     pub sender: Lent<Sender>,
     pub figures: ConnectionStats,
@@ -50,6 +53,7 @@ impl ConnectionHandle {
             local_port: None,
             client: Mutex::default(),
             buffered: Buffered::default(),
+            lease_end: AtomicI64::new(UNLIMITED.0),
             outbox: Outbox::default(),
             sender: Lent::default(),
             figures: ConnectionStats::new(now),

@@ -1,4 +1,4 @@
-//! The servers that may be responding to clients without this server's knowledge, and the sessions that each may hold.
+//! The servers that may be responding to clients under a long lease, as release 0.1.2 does, and the sessions that each may hold.
 //!
 //! A session cannot expire until each of its holders has reported the activity that would have kept it alive. A holder that
 //! falls silent keeps its sessions until its lease ends. They then get one full timeout, in which their clients can move.
@@ -12,6 +12,8 @@ use std::collections::BTreeMap;
 struct Holder {
     server: Option<ServerId>,
     end: Millis,
+    /// It has passed its lease on, so that the lease may outlive its process.
+    has_observers: bool,
     /// All activity before this time has been reported.
     reported: Millis,
     /// Includes those that have since moved, because a delayed handshake can make it unclear where a client is.
@@ -19,16 +21,24 @@ struct Holder {
 }
 
 #[derive(Debug, Default)]
-pub(crate) struct Leases {
+pub(crate) struct LongLeases {
     /// By link, which may have closed. `None` stands for all servers that hold a lease of an earlier leader.
     holders: BTreeMap<Option<LinkId>, Holder>,
 }
 
-impl Leases {
+impl LongLeases {
     /// On a new leader: the leases of earlier ones may cover `sessions` until `end`.
     pub fn inherit(&mut self, sessions: impl Iterator<Item = SessionId>, end: Millis) {
-        self.holders
-            .insert(None, Holder { server: None, end, reported: Millis(i64::MIN), sessions: sessions.collect() });
+        self.holders.insert(
+            None,
+            Holder {
+                server: None,
+                end,
+                has_observers: false,
+                reported: Millis(i64::MIN),
+                sessions: sessions.collect(),
+            },
+        );
     }
 
     /// Every member has left the earlier leaders.
@@ -37,9 +47,25 @@ impl Leases {
     }
 
     pub fn renew(&mut self, link: LinkId, server: Option<ServerId>, now: Millis, end: Millis, reported: Millis) {
-        let new = || Holder { server, end, reported: now, sessions: HashSet::default() };
+        let new = || Holder { server, end, has_observers: false, reported: now, sessions: HashSet::default() };
         let holder = self.holders.entry(Some(link)).or_insert_with(new);
         (holder.end, holder.reported) = (holder.end.max(end), holder.reported.max(reported.min(now)));
+    }
+
+    pub fn on_observer_joined(&mut self, master: LinkId) {
+        self.holders.entry(Some(master)).and_modify(|holder| holder.has_observers = true);
+    }
+
+    /// `server` runs a later release now, so the process that held its long leases has ended.
+    pub fn on_upgraded(&mut self, server: ServerId, now: Millis) {
+        for holder in self.holders.values_mut().filter(|holder| holder.server == Some(server) && !holder.has_observers)
+        {
+            holder.end = holder.end.min(now);
+        }
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.holders.is_empty()
     }
 
     pub fn has_holder(&self, link: LinkId) -> bool {

@@ -1,32 +1,37 @@
-//! Leases: a client is told of a problem before its session can expire. `docs/ZAB.md` gives the argument.
+//! The long lease: a server closes all connections after `syncLimit` plus one tick without evidence of a quorum.
 //!
-//! A server responds to clients only while it has a lease. The leader's rests on a quorum, and each learner is granted what
-//! remains of its leader's or observer master's. The grantor tracks its learners in [`crate::session::leases`].
+//! Release 0.1.2 has no other lease, so its members may serve for that long. They are granted what remains of their leader's
+//! or observer master's long lease, and [`crate::session::long_leases`] keeps their sessions meanwhile.
 
 use crate::clients::Clients;
 use crate::consensus::Consensus;
 use crate::extension::SendMessage;
 use crate::leadership::FailoverEvent;
+use crate::lease_io::UNLIMITED;
+use crate::session::timing::{at_least, at_most};
 use crate::step::Step;
 use oxkeeper_proto::extension::capability::LEASES;
+use oxkeeper_proto::extension::lease::Report;
 use oxkeeper_proto::extension::message::Message;
 use oxkeeper_types::limits::TOUCH_DELAY_MS_MAX;
 use oxkeeper_types::{Epoch, Millis, ServerId};
 use oxkeeper_zab::{LinkId, Standing, ZabOptions};
 use std::collections::{BTreeSet, VecDeque};
 
-/// The end of a lease that does not limit the server.
-pub(crate) const UNLIMITED: Millis = Millis(i64::MAX);
-/// A grantor waits this fraction of a lease longer, in case its clock is faster than the holder's.
-const DRIFT_DIVISOR: i64 = 16;
-
 #[derive(Debug)]
-pub(crate) struct Lease {
+pub(crate) struct LongLease {
     /// One tick more than `syncLimit`, so that ZooKeeper's timeouts come first where they suffice.
     length: Millis,
     tick: Millis,
     /// `None` while not synchronised, and under a leader that grants no leases.
     end: Option<Millis>,
+    is_leading: bool,
+    /// See [`LongLease::is_in_use`]. It outlasts a role, so that the next leader learns it.
+    is_in_use: bool,
+    /// On a learner: it requests long leases with [`Message::Renew`].
+    is_renewing: bool,
+    /// On a new leader that does not wait for earlier long leases yet: when they would end.
+    inherited_end: Option<Millis>,
     /// On a learner: the grantor's clock minus ours at the last grant, which errs towards earlier times there.
     clock_offset: Option<Millis>,
     /// Limits renewals, because the leader also sends a PING for each `sync`. It also times the reports of `joining`.
@@ -43,12 +48,16 @@ pub(crate) struct Lease {
     members_settled_at: Option<Millis>,
 }
 
-impl Lease {
-    pub fn new(options: &ZabOptions) -> Lease {
-        Lease {
+impl LongLease {
+    pub fn new(options: &ZabOptions) -> LongLease {
+        LongLease {
             length: Millis(options.tick.0 * (i64::from(options.sync_limit) + 1)),
             tick: options.tick,
             end: None,
+            is_leading: false,
+            is_in_use: false,
+            is_renewing: false,
+            inherited_end: None,
             clock_offset: None,
             next_renewal: Millis(i64::MIN),
             pending: None,
@@ -62,16 +71,17 @@ impl Lease {
     /// When a hold must end at the latest: `syncLimit` after the leader's last evidence of a quorum. What a learner has been
     /// granted may be one PING older than that.
     pub fn hold_limit(&self) -> Millis {
-        let slack = if self.clock_offset.is_some() { Millis(self.tick.0 / 2) } else { self.tick };
+        let slack = if self.is_leading { self.tick } else { Millis(self.tick.0 / 2) };
         self.end.map_or(UNLIMITED, |end| end - slack)
     }
 
-    fn drift(&self) -> Millis {
-        Millis(self.length.0 / DRIFT_DIVISOR)
+    /// Whether some member may be serving under a long lease alone, as far as this server knows.
+    pub fn is_in_use(&self) -> bool {
+        self.is_in_use
     }
 
     pub fn on_members_changed(&mut self, now: Millis) {
-        self.members_settled_at = Some(now + self.length + self.drift());
+        self.members_settled_at = Some(now + at_most(self.length));
     }
 
     /// The current leader has stopped serving, and has designated another.
@@ -84,7 +94,7 @@ impl Lease {
     pub fn on_leader_info(&mut self, now: Millis, consensus: &Consensus, link: LinkId) {
         let zab = consensus.zab();
         let is_voter = zab.leader_link() == Some(link) && matches!(zab.report().standing, Standing::Following(_));
-        if is_voter && !consensus.is_synced() && consensus.supports(link, LEASES) {
+        if is_voter && !consensus.is_synced() && consensus.has_only_long_leases(link) {
             (self.joining, self.next_renewal) = (Some((link, now)), now + Millis(self.tick.0 / 2));
         }
     }
@@ -93,20 +103,65 @@ impl Lease {
     pub fn on_role(&mut self, cx: &mut Step, consensus: &Consensus, clients: &mut Clients) {
         let (zab, now) = (consensus.zab(), cx.now.monotonic);
         (self.end, self.clock_offset, self.absent, self.pending, self.joining) = Default::default();
+        self.inherited_end = None;
+        self.is_renewing = false;
         self.next_renewal = now;
         if !consensus.is_synced() {
             return;
         }
+
         cx.signals.lease_end = Some(UNLIMITED);
-        if consensus.is_leading() {
-            clients.inherit_sessions(cx.tree, now + self.length + self.drift());
+        self.is_leading = consensus.is_leading();
+        if self.is_leading {
+            self.inherited_end = Some(now + at_most(self.length));
             self.absent = self.members_settled_at.is_none_or(|at| at <= now).then(|| self.other_members(consensus));
-            self.review(cx, consensus, clients);
-        } else if let Some(link) = zab.leader_link().filter(|link| consensus.supports(*link, LEASES)) {
-            // The first grant replaces this. It precedes the response to any handshake or barrier.
-            self.set_end(cx, clients, now + self.length);
+            if self.is_in_use || zab.report().learners.iter().any(|l| consensus.has_only_long_leases(l.link)) {
+                self.inherit(cx, clients);
+            }
+            return self.review(cx, consensus, clients);
+        }
+
+        let Some(link) = zab.leader_link().filter(|link| consensus.supports(*link, LEASES)) else {
+            self.is_in_use = false;
+            return;
+        };
+        // The first grant replaces this. It precedes the response to any handshake or barrier.
+        self.set_end(cx, clients, now + self.length);
+        if consensus.has_only_long_leases(link) {
             self.pending = matches!(zab.report().standing, Standing::Observing(_)).then(|| VecDeque::from([now]));
-            Message::Renew { sent: now, reported: Millis(i64::MIN) }.send(link, cx.out);
+            self.begin_renewing(cx, link);
+        }
+    }
+
+    /// On a learner whose leader, or one of whose observers, runs release 0.1.2.
+    pub fn begin_renewing(&mut self, cx: &mut Step, link: LinkId) {
+        self.is_in_use = true;
+        if !std::mem::replace(&mut self.is_renewing, true) {
+            Message::Renew { sent: cx.now.monotonic, reported: Millis(i64::MIN) }.send(link, cx.out);
+        }
+    }
+
+    /// On a new leader: a missing member may hold a long lease of an earlier one.
+    fn inherit(&mut self, cx: &Step, clients: &mut Clients) {
+        if let Some(end) = self.inherited_end.take().filter(|end| cx.now.monotonic < *end) {
+            clients.inherit_sessions(cx.tree, end);
+        }
+    }
+
+    /// On the leader: a learner has requested a session lease.
+    pub fn on_report(&mut self, cx: &Step, clients: &mut Clients, report: &Report) {
+        self.on_joined(report.holder.server);
+        clients.long_leases_mut().on_upgraded(report.holder.server, cx.now.monotonic);
+        if report.knows_long_leases {
+            self.inherit(cx, clients);
+        }
+    }
+
+    /// On a learner: the leader has granted a session lease as of `confirmed_at`.
+    pub fn on_session_grant(&mut self, cx: &mut Step, clients: &mut Clients, confirmed_at: Millis, is_in_use: bool) {
+        if !self.is_renewing {
+            self.is_in_use = is_in_use;
+            self.set_end(cx, clients, confirmed_at + self.length);
         }
     }
 
@@ -130,7 +185,7 @@ impl Lease {
         let (zab, now) = (consensus.zab(), cx.now.monotonic);
         if let Some((link, since)) = self.joining.filter(|_| now >= self.next_renewal) {
             self.next_renewal = now + Millis((self.tick.0 / 2).max(1));
-            Message::StillFollowing(now - since - Millis((now - since).0 / DRIFT_DIVISOR)).send(link, cx.out);
+            Message::StillFollowing(at_least(now - since)).send(link, cx.out);
         }
         if let Some(end) = zab.led_at().map(|at| at + self.length).or(self.end) {
             self.set_end(cx, clients, end);
@@ -140,7 +195,11 @@ impl Lease {
             absent.retain(|member| !learners.iter().any(|learner| learner.synced && learner.server == *member));
         }
         if self.absent.take_if(|absent| absent.is_empty()).is_some() {
-            clients.leases_mut().end_inherited(now);
+            self.inherited_end = None;
+            clients.long_leases_mut().end_inherited(now);
+        }
+        if consensus.is_leading() {
+            self.is_in_use = !clients.long_leases().is_empty();
         }
     }
 
@@ -159,10 +218,10 @@ impl Lease {
         if self.end.replace(end) != Some(end) {
             cx.signals.lease_end = Some(end);
         }
-        let has_lease = now < end;
-        if has_lease != clients.has_lease() {
-            clients.set_has_lease(cx, has_lease);
-            cx.signals.failover_events.push(if has_lease {
+        let has_long_lease = now < end;
+        if has_long_lease != clients.has_long_lease() {
+            clients.set_has_long_lease(cx, has_long_lease);
+            cx.signals.failover_events.push(if has_long_lease {
                 FailoverEvent::LeaseRenewed
             } else {
                 FailoverEvent::LeaseEnded
@@ -171,17 +230,17 @@ impl Lease {
     }
 
     pub fn next_deadline(&self, clients: &Clients) -> Option<Millis> {
-        self.end.filter(|_| clients.has_lease()).or(self.joining.map(|_| self.next_renewal))
+        self.end.filter(|_| clients.has_long_lease()).or(self.joining.map(|_| self.next_renewal))
     }
 
     /// On a learner: follows its response to a PING, which has reported the active sessions.
     pub fn request_renewal(&mut self, cx: &mut Step, clients: &Clients, link: LinkId) {
         let now = cx.now.monotonic;
-        if self.end.is_none() || now < self.next_renewal {
+        if !self.is_renewing || now < self.next_renewal {
             return;
         }
         self.next_renewal = now + Millis(self.tick.0 / 8);
-        let reported = clients.leases().reported().min(now - Millis(TOUCH_DELAY_MS_MAX));
+        let reported = clients.long_leases().reported().min(now - Millis(TOUCH_DELAY_MS_MAX));
         let reported = self.clock_offset.map_or(Millis(i64::MIN), |offset| Millis(reported.0.saturating_add(offset.0)));
         self.pending.iter_mut().for_each(|pending| pending.push_back(now));
         Message::Renew { sent: now, reported }.send(link, cx.out);
@@ -197,7 +256,9 @@ impl Lease {
         (sent, reported): (Millis, Millis),
     ) {
         let (Some(end), now) = (self.end, cx.now.monotonic) else { return };
-        clients.leases_mut().renew(link, server, now, end + self.drift(), reported);
+        let drift = at_most(self.length) - self.length;
+        self.inherit(cx, clients);
+        clients.long_leases_mut().renew(link, server, now, end + drift, reported);
         Message::Grant { end: Millis(sent.0.saturating_add((end - now).0)), sent: now }.send(link, cx.out);
     }
 

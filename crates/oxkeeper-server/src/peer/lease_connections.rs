@@ -1,0 +1,201 @@
+//! Carries lease messages on connections of their own to the election port, with its TLS and SASL.
+//!
+//! They exist only while a quorum link is congested or down. Each request is one frame, and so is
+//! its response. A connection that stalls is replaced instead of waited for, because TCP's backoff
+//! would make an outage last up to twice as long.
+
+use super::address::Place;
+use super::outputs::Peers;
+use super::queries::{read_frame, set_timeouts, write_frame};
+use super::shared::{PeerShared, StatusRequest};
+use crate::util::lock::lock;
+use oxkeeper_machine::net::TcpStream;
+use oxkeeper_machine::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use oxkeeper_machine::sync::mpsc::{Receiver, Sender, channel};
+use oxkeeper_machine::sync::{Arc, Condvar, Mutex, PoisonError};
+use oxkeeper_machine::time::{Duration, Instant};
+use oxkeeper_peer::dial::connect;
+use oxkeeper_proto::election::write_lost;
+use oxkeeper_proto::extension::lease::{LeaseMessage, RANGE, READY, decode_all, encode_all};
+use oxkeeper_replica::Event;
+use oxkeeper_replica::lease_io::{LeaseEffects, LeaseEvent};
+use oxkeeper_types::ServerId;
+use std::collections::BTreeMap;
+use std::io::{self, ErrorKind, Read, Write};
+use std::net::SocketAddr;
+
+/// Bounds the time from the end of an outage to the next attempt.
+const DIAL_TIMEOUT: Duration = Duration::from_millis(500);
+/// For the handshake, and for each read and write.
+const TIMEOUT: Duration = Duration::from_secs(2);
+/// A connection without requests is closed after this time, which exceeds that between two reports.
+const IDLE_TIME: Duration = Duration::from_millis(700);
+/// The activity of about a million sessions.
+const FRAME_BYTES_MAX: usize = 16 << 20;
+/// Each accepted connection takes a thread. More are closed.
+const ACCEPTED_MAX: usize = 128;
+
+#[derive(Default)]
+pub(super) struct LeaseConnections {
+    /// The members that have a dialling thread, each with its newest unsent request.
+    dialled: Mutex<BTreeMap<ServerId, Option<Vec<LeaseMessage>>>>,
+    request_added: Condvar,
+    /// Where each accepted connection's thread waits for the core.
+    accepted: Mutex<BTreeMap<u64, Sender<Option<LeaseMessage>>>>,
+    next_accepted: AtomicU64,
+}
+
+impl LeaseConnections {
+    /// Waits for a request to `member`. Returns false if its thread is idle, and must end.
+    fn await_request(&self, member: ServerId) -> bool {
+        let deadline = Instant::now() + IDLE_TIME;
+        let mut dialled = lock(&self.dialled);
+
+        while dialled[&member].is_none() {
+            let left = deadline.saturating_duration_since(Instant::now());
+            if left.is_zero() {
+                dialled.remove(&member);
+                return false;
+            }
+            dialled = self.request_added.wait_timeout(dialled, left).unwrap_or_else(PoisonError::into_inner);
+        }
+        true
+    }
+
+    fn take_request(&self, member: ServerId) -> Option<Vec<LeaseMessage>> {
+        lock(&self.dialled).get_mut(&member)?.take()
+    }
+}
+
+impl Peers {
+    pub(crate) fn carry_out_leases(&self, effects: &mut LeaseEffects) {
+        while let Some((member, messages)) = effects.requests.pop_first() {
+            submit(&self.shared, member, messages);
+        }
+
+        for (connection, response) in effects.responses.drain(..) {
+            if let Some(thread) = lock(&self.shared.lease_connections.accepted).get(&connection) {
+                // The thread may have timed out.
+                drop(thread.send(response));
+            }
+        }
+
+        if std::mem::take(&mut effects.redial_elections) {
+            for member in self.shared.directory.get().members.keys() {
+                self.request(*member, StatusRequest::Redial);
+            }
+        }
+    }
+}
+
+fn submit(shared: &Arc<PeerShared>, member: ServerId, messages: Vec<LeaseMessage>) {
+    // ZooKeeper would log an error for each connection.
+    if lock(&shared.server.history.member.opaque).contains(&member) {
+        return;
+    }
+
+    let connections = &shared.lease_connections;
+    let has_thread = lock(&connections.dialled).insert(member, Some(messages)).is_some();
+    if has_thread {
+        return connections.request_added.notify_all();
+    }
+
+    let owned = shared.clone();
+    if let Err(error) = shared.core.supervisor.spawn("lease-out", move || send_requests(&owned, member)) {
+        tracing::warn!("cannot start a thread for a lease connection to server {}: {error}", member.0);
+        lock(&connections.dialled).remove(&member);
+    }
+}
+
+fn send_requests(shared: &PeerShared, member: ServerId) {
+    let mut socket = None;
+
+    while shared.lease_connections.await_request(member) {
+        match exchange(shared, member, socket.take()) {
+            Ok(working) => socket = Some(working),
+            Err(error) => tracing::debug!("lease connection to server {}: {error}", member.0),
+        }
+    }
+}
+
+/// Uses up a request even if the dial fails, so that the core's requests pace the attempts.
+fn exchange(shared: &PeerShared, member: ServerId, socket: Option<TcpStream>) -> io::Result<TcpStream> {
+    let request = shared.lease_connections.take_request(member).unwrap_or_default();
+    let socket = socket.map_or_else(|| dial(shared, member), Ok)?;
+
+    write_frame(&socket, &encode_all(&request))?;
+    if let Some(response) = read_messages(&socket)?.pop() {
+        shared.core.enqueue(Event::Lease(LeaseEvent::Response(response)));
+    }
+    Ok(socket)
+}
+
+fn dial(shared: &PeerShared, member: ServerId) -> io::Result<TcpStream> {
+    let mut dialled = Err(ErrorKind::NotFound.into());
+    for place in shared.directory.get().election_places(member) {
+        dialled = dialled.or_else(|_| dial_at(shared, &place));
+    }
+    dialled
+}
+
+fn dial_at(shared: &PeerShared, place: &Place) -> io::Result<TcpStream> {
+    let (socket, _) = connect(shared.options.tls.as_ref(), place, Instant::now() + DIAL_TIMEOUT)?;
+    socket.set_nodelay(true)?;
+
+    let mut greeting = Vec::new();
+    write_lost(shared.options.me, RANGE.0, RANGE.1, &mut greeting);
+    let directory = shared.directory.get();
+    shared.auth.initiate(&socket, &greeting, &place.host, &directory.addresses(), Instant::now() + TIMEOUT)?;
+
+    let mut ready = [0; READY.len()];
+    set_timeouts(&socket, TIMEOUT)?;
+    (&socket).read_exact(&mut ready)?;
+    if ready == READY { Ok(socket) } else { Err(ErrorKind::Unsupported.into()) }
+}
+
+/// Serves a connection on a new thread. The election port has authenticated it.
+pub(super) fn accept(shared: &Arc<PeerShared>, socket: TcpStream, address: SocketAddr) {
+    let connections = &shared.lease_connections;
+    if lock(&connections.accepted).len() >= ACCEPTED_MAX {
+        return tracing::info!("closed a lease connection of {address}: {ACCEPTED_MAX} are open already");
+    }
+
+    let id = connections.next_accepted.fetch_add(1, Relaxed);
+    let (sender, responses) = channel();
+    lock(&connections.accepted).insert(id, sender);
+
+    let owned = shared.clone();
+    let work = move || {
+        let Err(error) = serve(&owned, id, &socket, &responses);
+        tracing::debug!("lease connection of {address}: {error}");
+        lock(&owned.lease_connections.accepted).remove(&id);
+    };
+    if let Err(error) = shared.core.supervisor.spawn("lease-in", work) {
+        tracing::warn!("cannot start a thread for the lease connection of {address}: {error}");
+        lock(&connections.accepted).remove(&id);
+    }
+}
+
+fn serve(
+    shared: &PeerShared,
+    connection: u64,
+    mut socket: &TcpStream,
+    responses: &Receiver<Option<LeaseMessage>>,
+) -> io::Result<std::convert::Infallible> {
+    socket.set_nonblocking(false)?;
+    socket.set_nodelay(true)?;
+    set_timeouts(socket, TIMEOUT)?;
+    socket.write_all(&READY)?;
+
+    loop {
+        let messages = read_messages(socket)?;
+        shared.core.enqueue(Event::Lease(LeaseEvent::Request { connection, messages }));
+
+        let response = responses.recv_timeout(TIMEOUT).map_err(|_| ErrorKind::TimedOut)?;
+        write_frame(socket, &encode_all(response.as_slice()))?;
+    }
+}
+
+fn read_messages(socket: &TcpStream) -> io::Result<Vec<LeaseMessage>> {
+    decode_all(&read_frame(socket, FRAME_BYTES_MAX)?).ok_or_else(|| io::Error::other("malformed lease message"))
+}
