@@ -70,7 +70,7 @@ pub enum Input {
         notification: Notification,
     },
     /// The election connection to `peer` came up, was lost or was refused. It only shortens waits, so safety does not
-    /// depend on it. Repeats are harmless.
+    /// depend on it. Each failed dial repeats it, which tells a dead peer from one that is reconnecting.
     ElectionLink {
         peer: ServerId,
         up: bool,

@@ -5,6 +5,8 @@ mod observers;
 mod oracle;
 #[cfg(test)]
 mod oracle_tests;
+#[cfg(test)]
+mod outage_tests;
 mod persisted;
 #[cfg(test)]
 mod rejoin_tests;
@@ -206,7 +208,8 @@ impl Zab {
     /// When the next [`Input::Tick`] is due.
     pub fn next_deadline(&self) -> Millis {
         let role = self.role_deadline();
-        let others = [self.master.as_ref().and_then(Master::next_deadline), self.oracle_deadline()];
+        let others =
+            [self.master.as_ref().and_then(Master::next_deadline), self.oracle_deadline(), self.redial_deadline()];
         let role = others.into_iter().flatten().fold(role, Millis::min);
         self.core.disk_silent_at().map_or(role, |silent| silent.min(role))
     }
@@ -443,6 +446,7 @@ impl Zab {
         let Role::Looking(looking) = &mut self.role else { unreachable!("only a server that looks elects") };
         self.election_time = Some(now - looking.since);
         self.failed_leaders.on_elected(now);
+        self.core.election.reset_outages(now);
         let early = std::mem::take(&mut looking.early);
         if elected.state == PeerState::Leading {
             assert!(!self.core.health.is_degraded(), "a server without a vote was elected");
@@ -468,6 +472,9 @@ impl Zab {
         }
         if self.core.disk_silent_at().is_some_and(|at| at <= now) {
             self.on_silent_disk(now, out);
+        }
+        if self.redial_deadline().is_some_and(|at| at <= now) {
+            self.core.election.redial(now, out);
         }
         match &mut self.role {
             Role::Looking(looking) => {

@@ -18,6 +18,7 @@
 mod electorate;
 mod late_joiner;
 mod notify;
+mod outages;
 mod patience;
 mod tally;
 #[cfg(test)]
@@ -39,6 +40,7 @@ use crate::output::Output;
 use crate::quorum::{AckSet, Quorums};
 use electorate::{Electorate, News};
 use notify::BackOff;
+use outages::Outages;
 use patience::{FinalizeWait, Links};
 use tally::Tally;
 use vote::Ballot;
@@ -58,6 +60,7 @@ pub struct Election {
     notification_max: Millis,
     reconfig_enabled: bool,
     links: Links,
+    outages: Outages,
     /// Votes for these candidates are ignored.
     excluded: BTreeSet<ServerId>,
     /// The logical clock: the current round, or the one that elected the leader. 0 before the first.
@@ -119,6 +122,7 @@ impl Election {
             notification_max: options.notification_max,
             reconfig_enabled: options.reconfig_enabled,
             links: Links::default(),
+            outages: Outages::default(),
             excluded: BTreeSet::new(),
             round: 0,
             phase: Phase::Idle,
@@ -157,6 +161,31 @@ impl Election {
         self.links.is_down(voter)
     }
 
+    /// Whether `voter` is taken to be dead, see [`outages`].
+    pub(crate) fn is_lost(&self, voter: ServerId) -> bool {
+        self.outages.is_lost(voter)
+    }
+
+    /// A role begins. Voters that were unreachable may have returned unnoticed, so each gets another redial.
+    pub(crate) fn reset_outages(&mut self, now: Millis) {
+        self.outages = Outages::default();
+
+        for voter in self.electorate.others().filter(|voter| self.links.is_down(*voter)) {
+            self.outages.on_down(voter, now + self.finalize_wait);
+        }
+    }
+
+    /// When [`Election::redial`] is next due.
+    pub(crate) fn next_redial(&self) -> Option<Millis> {
+        self.outages.next_redial()
+    }
+
+    /// Probes the voters that have not reconnected in time, which makes the I/O layer dial them.
+    pub(crate) fn redial(&mut self, now: Millis, out: &mut Vec<Output>) {
+        let due = self.outages.start_redials(now);
+        self.ask(|voter| due.contains(&voter), out);
+    }
+
     /// The role has ended, but the next round must wait for a history replacement or an observer's pause. Until then this
     /// server reports neither the old leader nor a candidate.
     pub fn leave(&mut self) {
@@ -175,6 +204,7 @@ impl Election {
             // An impostor or an impossible value. A bogus round would spread to every LOOKING server.
             return None;
         }
+        self.outages.on_notification(from);
         if self.is_looking() && self.learn_ensemble(now, &n, out) == News::Members {
             return None;
         }
@@ -239,6 +269,11 @@ impl Election {
     pub fn on_link(&mut self, now: Millis, peer: ServerId, up: bool, _out: &mut Vec<Output>) -> Option<Elected> {
         if self.electorate.is_voter(peer) {
             self.links.set(peer, up);
+            if up {
+                self.outages.on_up(peer);
+            } else {
+                self.outages.on_down(peer, now + self.finalize_wait);
+            }
         }
         self.count(now)
     }
@@ -304,7 +339,8 @@ impl Election {
     /// Whether the remaining supporters and the servers that satisfy `joined` are still a quorum.
     pub fn is_still_elected(&self, joined: impl Fn(ServerId) -> bool) -> bool {
         let Phase::Settled(settled) = &self.phase else { panic!("no leader is elected") };
-        self.quorums().elects_where(|voter| settled.supporters.contains(&voter) || joined(voter))
+        let remains = |voter| settled.supporters.contains(&voter) && !self.is_lost(voter);
+        self.quorums().elects_where(|voter| remains(voter) || joined(voter))
     }
 
     /// Whether `voter` was heard to support the elected leader.

@@ -101,16 +101,18 @@ impl Leader {
     /// Whether a quorum is connected, synchronised or not (ZooKeeper's `Leader.lead`). Silent links are closed, so these
     /// voters are also alive (QP097).
     ///
-    /// Until the epoch is established, the voters that elected us count unless they have notified us otherwise. Once they
-    /// have, waiting for `initLimit` would only block their next election.
-    pub(super) fn has_quorum(&self, core: &Core) -> bool {
+    /// Until the epoch is established, the voters that elected us count unless they have died or notified us otherwise.
+    /// Waiting for `initLimit` would then only block the next election.
+    pub fn has_quorum(&self, core: &Core) -> bool {
         if self.awaits_oracle(core) {
             return true;
         }
         if self.is_established() {
             core.quorums().contains_where(|server| self.has_joined(core, server))
         } else {
-            core.election.is_still_elected(|server| self.has_joined(core, server))
+            // A dead host leaves its link open. A synchronisation is too costly to give up for the election port alone.
+            let is_dead = |server| matches!(self.phase, Phase::Discovery(_)) && core.election.is_lost(server);
+            core.election.is_still_elected(|server| self.has_joined(core, server) && !is_dead(server))
         }
     }
 

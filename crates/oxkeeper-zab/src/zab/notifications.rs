@@ -35,6 +35,28 @@ impl Zab {
         }
         let elected = self.core.election.on_link(now, peer, is_up, out);
         self.on_elected(now, elected, out);
+
+        if self.core.election.is_lost(peer) && self.cannot_proceed_without(peer) {
+            self.end_role(now, LinkEnd::RoleOver, out);
+        }
+    }
+
+    /// Whether this role could only wait out `initLimit`, now that `lost` no longer counts.
+    fn cannot_proceed_without(&self, lost: ServerId) -> bool {
+        match &self.role {
+            Role::Leading(leader) => !leader.is_established() && !leader.has_quorum(&self.core),
+            Role::Following(follower) => follower.source() == lost && follower.is_joining(lost),
+            Role::Looking(_) => false,
+        }
+    }
+
+    /// Voters are redialled only while the role rests on their votes.
+    pub(super) fn redial_deadline(&self) -> Option<Millis> {
+        match &self.role {
+            Role::Leading(leader) if !leader.is_established() => self.core.election.next_redial(),
+            Role::Following(follower) if follower.is_joining(follower.source()) => self.core.election.next_redial(),
+            _ => None,
+        }
     }
 
     pub(super) fn on_notification(
