@@ -109,6 +109,7 @@ impl Leader {
     pub(super) fn on_ack(
         &mut self,
         core: &mut Core,
+        now: Millis,
         link: LinkId,
         zxid: Zxid,
         out: &mut Vec<Output>,
@@ -125,7 +126,7 @@ impl Leader {
         if zxid > proposed {
             return Err(Misbehaved::AckAhead { proposed, got: zxid });
         }
-        learner.on_ack(zxid);
+        learner.on_ack(zxid, now);
         if zxid <= core.committed {
             return Ok(Verdict::Stay);
         }

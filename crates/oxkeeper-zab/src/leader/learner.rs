@@ -66,9 +66,11 @@ pub(super) struct Progress {
     round_ping: u64,
     /// The number and send time of each periodic PING that has no response yet.
     timed_pings: VecDeque<(u64, Millis)>,
-    /// The oldest tracked unacknowledged proposal and the newest one, with their send times (ZooKeeper's `SyncLimitCheck`).
-    oldest: Option<(Zxid, Millis)>,
-    newest: Option<(Zxid, Millis)>,
+    /// The last proposal that was queued for it.
+    proposed: Zxid,
+    /// Since when it has owed an ACK without sending a new one. A proposal's own age would include its time in the send
+    /// queue, which ZooKeeper's `SyncLimitCheck` does not count either.
+    awaited_since: Option<Millis>,
 }
 
 impl Learner {
@@ -95,7 +97,7 @@ impl Learner {
     }
     /// A follower that owes no ACK has acknowledged its history with NEWLEADER.
     pub fn has_acknowledged(&self, zxid: Zxid) -> bool {
-        matches!(&self.state, State::Broadcast(progress) if self.acked >= zxid || progress.oldest.is_none())
+        matches!(&self.state, State::Broadcast(progress) if self.acked >= zxid || progress.awaited_since.is_none())
     }
     pub fn awaits_snapshot(&self) -> bool {
         matches!(self.state, State::Syncing(Sending::Snapshot | Sending::SnapshotSent))
@@ -129,24 +131,26 @@ impl Learner {
             | State::Synced => false,
             State::EpochSent | State::Syncing(_) => now >= self.heard + init,
             State::Broadcast(progress) => {
-                now >= self.heard + sync || progress.oldest.is_some_and(|(_, since)| now >= since + sync)
+                now >= self.heard + sync || progress.awaited_since.is_some_and(|since| now >= since + sync)
             }
         }
     }
 
     pub fn on_proposed(&mut self, zxid: Zxid, now: Millis) {
         if let State::Broadcast(progress) = &mut self.state {
-            progress.oldest.get_or_insert((zxid, now));
-            progress.newest = Some((zxid, now));
+            progress.proposed = zxid;
+            progress.awaited_since.get_or_insert(now);
         }
     }
 
-    pub fn on_ack(&mut self, zxid: Zxid) {
-        self.acked = self.acked.max(zxid);
-        if let State::Broadcast(progress) = &mut self.state
-            && progress.oldest.is_some_and(|(oldest, _)| oldest <= zxid)
-        {
-            progress.oldest = progress.newest.filter(|(newest, _)| *newest > zxid);
+    pub fn on_ack(&mut self, zxid: Zxid, now: Millis) {
+        if zxid <= self.acked {
+            return;
+        }
+
+        self.acked = zxid;
+        if let State::Broadcast(progress) = &mut self.state {
+            progress.awaited_since = (zxid < progress.proposed).then_some(now);
         }
     }
 }

@@ -294,8 +294,8 @@ impl Leader {
             (State::EpochSent, other) => Err(unexpected("ACKEPOCH", other)),
             (State::Syncing(_), Packet::Ack { zxid }) => self.on_sync_ack(core, now, link, *zxid, out),
             (State::Syncing(_), other) => Err(unexpected("ACK of NEWLEADER", other)),
-            (State::Broadcast(_), Packet::Ack { zxid }) => self.on_ack(core, link, *zxid, out),
-            (State::Synced, Packet::Ack { zxid }) if zxid.counter() != 0 => self.on_ack(core, link, *zxid, out),
+            (State::Broadcast(_), Packet::Ack { zxid }) => self.on_ack(core, now, link, *zxid, out),
+            (State::Synced, Packet::Ack { zxid }) if zxid.counter() != 0 => self.on_ack(core, now, link, *zxid, out),
             (State::Broadcast(progress), Packet::Ping { .. }) => {
                 if let Some(sent) = progress.on_ping()? {
                     learner.followed_at = Some(sent);
@@ -354,7 +354,7 @@ impl Leader {
     ) -> Result<Verdict, Misbehaved> {
         let epoch = self.epoch().expect("NEWLEADER was sent in an epoch");
         if zxid.counter() != 0 {
-            return self.on_ack(core, link, zxid, out);
+            return self.on_ack(core, now, link, zxid, out);
         }
         if zxid.epoch() != epoch {
             return Err(Misbehaved::OtherEpoch { agreed: epoch, got: zxid.epoch() });

@@ -56,6 +56,25 @@ fn follower_that_pings_without_acks_is_dropped() {
 }
 
 #[test]
+fn follower_with_a_long_queue_stays_while_it_acknowledges() {
+    let mut l = Bench::established(3);
+    for _ in 0..5 {
+        l.propose();
+    }
+    l.disk();
+
+    for counter in 1..=4 {
+        assert_eq!(l.pass(9000), ["2 PING 2.5"]);
+        l.ack(2, z(2, counter));
+    }
+
+    // A repeated ACK is no progress.
+    assert_eq!(l.pass(9000), ["2 PING 2.5"]);
+    l.ack(2, z(2, 4));
+    assert_eq!(l.pass(1000), ["close 2: Silent", "looking"]);
+}
+
+#[test]
 fn newer_connection_replaces_older() {
     // ZOOKEEPER-3240 (BG026, a connection that is left over keeps its learner out)
     let mut l = Bench::established(3);
