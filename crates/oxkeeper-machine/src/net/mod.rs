@@ -3,11 +3,13 @@
 mod poll;
 mod reserved;
 mod send_queue;
+mod send_window;
 mod simulated;
 
 pub use crate::simulation::Event;
 pub use poll::{Poll, Registry, Source, Waker};
 pub use reserved::ReservedPort;
+pub use send_window::SendWindow;
 
 use crate::simulation::{SocketId, simulation};
 use bytes::BytesMut;

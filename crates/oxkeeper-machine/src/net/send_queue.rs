@@ -2,6 +2,18 @@
 
 use std::io;
 use std::net::TcpStream;
+use std::time::Duration;
+
+/// How a connection's output reaches the peer.
+pub struct Delivery {
+    /// Written, and not yet received by the peer.
+    pub pending_bytes: usize,
+    /// Since the connection began.
+    pub acked_bytes: u64,
+    pub segment_bytes: usize,
+    pub rtt_min: Duration,
+    pub bytes_per_second: u64,
+}
 
 #[cfg(target_os = "linux")]
 pub fn has_unsent(socket: &TcpStream) -> io::Result<bool> {
@@ -13,14 +25,53 @@ pub fn has_unsent(socket: &TcpStream) -> io::Result<bool> {
 /// Whether sent data has timed out and is still unacknowledged.
 #[cfg(target_os = "linux")]
 pub fn is_retransmitting(socket: &TcpStream) -> io::Result<bool> {
+    const RETRANSMITS_AT: usize = 2;
+    Ok(tcp_info(socket)?[RETRANSMITS_AT] > 0)
+}
+
+/// `None` until the kernel has measured it, which old kernels and some sandboxes never do.
+#[cfg(target_os = "linux")]
+pub fn delivery(socket: &TcpStream) -> Option<Delivery> {
+    use rustix::ioctl::{Getter, Opcode, ioctl};
+    const SND_MSS_AT: usize = 16;
+    const SACKED_AT: usize = 28;
+    const BYTES_ACKED_AT: usize = 120;
+    const MIN_RTT_AT: usize = 148;
+    const DELIVERY_RATE_AT: usize = 160;
+
+    let info = tcp_info(socket).ok()?;
+    let int = |at: usize| info[at..].first_chunk().copied().map(u32::from_ne_bytes);
+    let long = |at: usize| info[at..].first_chunk().copied().map(u64::from_ne_bytes);
+    let segment_bytes = int(SND_MSS_AT)? as usize;
+
+    // SAFETY: this request writes one `int`.
+    let unacked = unsafe { ioctl(socket, Getter::<{ libc::TIOCOUTQ as Opcode }, libc::c_int>::new()) }.ok()?;
+
+    Some(Delivery {
+        pending_bytes: (unacked as usize).saturating_sub(int(SACKED_AT)? as usize * segment_bytes),
+        acked_bytes: long(BYTES_ACKED_AT)?,
+        segment_bytes,
+        rtt_min: Duration::from_micros(int(MIN_RTT_AT).filter(|micros| *micros != u32::MAX)?.into()),
+        bytes_per_second: long(DELIVERY_RATE_AT).filter(|rate| *rate > 0)?,
+    })
+}
+
+/// `struct tcp_info` through `tcpi_delivery_rate`. Fields that the kernel lacks are zero.
+#[cfg(target_os = "linux")]
+fn tcp_info(socket: &TcpStream) -> io::Result<[u8; 168]> {
     use std::os::fd::AsRawFd;
-    // The start of `struct tcp_info`: `tcpi_state`, `tcpi_ca_state` and `tcpi_retransmits`.
-    let (mut info, mut length) = ([0_u8; 3], 3);
+    let mut info = [0_u8; 168];
+    let mut length = info.len() as libc::socklen_t;
     // SAFETY: the kernel writes at most `length` bytes, which is the size of `info`.
     let result = unsafe {
         libc::getsockopt(socket.as_raw_fd(), libc::IPPROTO_TCP, libc::TCP_INFO, info.as_mut_ptr().cast(), &mut length)
     };
-    if result == 0 { Ok(info[2] > 0) } else { Err(io::Error::last_os_error()) }
+    if result == 0 { Ok(info) } else { Err(io::Error::last_os_error()) }
+}
+
+#[cfg(not(target_os = "linux"))]
+pub fn delivery(_: &TcpStream) -> Option<Delivery> {
+    None
 }
 
 #[cfg(not(target_os = "linux"))]
