@@ -27,7 +27,7 @@ use crate::session::Speaker;
 use crate::step::Step;
 use crate::transfer::Transfer;
 use oxkeeper_proto::extension::capability::{
-    DISK_SPACE, FAILOVER, KEEPER_WRITES, LEASES, TRANSFER, TRUNCATES_ACROSS_EPOCHS,
+    DISK_SPACE, FAILOVER, FLOW_CONTROL, KEEPER_WRITES, LEASES, TRANSFER, TRUNCATES_ACROSS_EPOCHS,
 };
 use oxkeeper_proto::extension::message::{Message, is_transfer_packet};
 use oxkeeper_proto::quorum::{Forwarded, Packet, Revalidate};
@@ -224,7 +224,7 @@ impl Ensemble {
         let flags = TRANSFER | FAILOVER | LEASES | DISK_SPACE | KEEPER_WRITES;
         match packet {
             Packet::FollowerInfo { info, .. } | Packet::ObserverInfo { info, .. } => {
-                info.protocol_version |= (flags | TRUNCATES_ACROSS_EPOCHS).bits();
+                info.protocol_version |= (flags | TRUNCATES_ACROSS_EPOCHS | FLOW_CONTROL).bits();
             }
             Packet::LeaderInfo { protocol_version, .. } => {
                 if self.zab().leader_link().is_some_and(|leader| self.consensus.supports(leader, LEASES)) {

@@ -17,6 +17,8 @@ pub const DISK_SPACE: Capabilities = Capabilities(0x10);
 pub const KEEPER_WRITES: Capabilities = Capabilities(0x20);
 /// The peer knows leases. As a follower, it reports that it still follows while it synchronises.
 pub const LEASES: Capabilities = Capabilities(0x40);
+/// The learner obeys a [`WritePause`](super::flow_control::WritePause).
+pub const FLOW_CONTROL: Capabilities = Capabilities(0x100);
 
 impl Capabilities {
     pub const fn bits(self) -> i32 {

@@ -198,6 +198,6 @@ impl Shortage {
     }
 }
 
-fn packet(op: i32, xid: Xid, body: Bytes) -> Packet {
+pub(super) fn packet(op: i32, xid: Xid, body: Bytes) -> Packet {
     Packet::Request { request: Forwarded { session: SessionId::NONE, xid, op, body }, auth: Arc::new([]) }
 }

@@ -4,6 +4,7 @@
 
 pub mod capability;
 pub mod command;
+pub mod flow_control;
 pub mod message;
 pub mod query;
 mod transfer_error;

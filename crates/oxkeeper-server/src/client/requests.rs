@@ -11,12 +11,14 @@ use crate::observability::metrics::bump;
 use crate::shared::connection::order::{Class, InCore};
 use crate::shared::core_queue::CoreEvent;
 use crate::shared::memory::Window;
+use crate::shared::write_pause::IN_FLIGHT_BYTES_MAX;
 use crate::util::clock::to_millis;
 use crate::util::lock::lock;
 use oxkeeper_machine::sync::atomic::Ordering::Relaxed;
 use oxkeeper_machine::sync::{MutexGuard, RwLockReadGuard};
 use oxkeeper_proto::client::ConnectRequest;
 use oxkeeper_proto::extension::command::IncidentQuery;
+use oxkeeper_proto::extension::flow_control::WritePause;
 use oxkeeper_proto::frame::FourLetterWord;
 use oxkeeper_replica::namespaces::Namespaces;
 use oxkeeper_replica::output::Mode;
@@ -50,6 +52,12 @@ struct Reading<'s> {
 /// core closes or wakes the connection when the hold ends.
 pub(super) fn is_held(port: &ClientPort) -> bool {
     port.serving.role() == Mode::Looking
+}
+
+fn is_window_full(port: &ClientPort) -> bool {
+    let memory = &port.core.memory;
+    memory.window() == Window::Full
+        || memory.in_flight.load(Relaxed) > IN_FLIGHT_BYTES_MAX && port.serving.role() != Mode::Standalone
 }
 
 /// Clients ignore the error of a setWatches, and would wait for events that never come.
@@ -401,7 +409,10 @@ impl Connection {
             self.interrupted = true;
             return Ok(false);
         }
-        if self.is_stalled(port, op, now) || self.waits_for_memory(port, scratch, (op, frame_bytes), now) {
+        if self.is_stalled(port, op, now)
+            || self.is_paused(port, scratch, (op, frame_bytes), now)
+            || self.waits_for_memory(port, scratch, (op, frame_bytes), now)
+        {
             return Ok(false);
         }
         if stale.is_some() {
@@ -453,6 +464,26 @@ impl Connection {
         true
     }
 
+    /// Whether the write must wait for a slow member. A large one counts as small after half of the session timeout, so that
+    /// other writes cannot starve it until its client gives up.
+    #[inline]
+    fn is_paused(&mut self, port: &ClientPort, scratch: &mut Buffers, write: (OpCode, usize), now: Millis) -> bool {
+        let (op, bytes) = write;
+        let is_overdue = |since: Millis| (now - since).0 > i64::from(self.link.figures.timeout_ms.load(Relaxed)) / 2;
+        let applies = match port.core.write_pause.get() {
+            WritePause::None => false,
+            WritePause::Large => bytes > SMALL_WRITE_BYTES && !self.stalled_since.is_some_and(is_overdue),
+            WritePause::All => true,
+        };
+
+        let waits = applies && !self.is_throttled(port, op, now);
+        if waits {
+            scratch.is_paused = true;
+            self.stalled_since.get_or_insert(now);
+        }
+        waits
+    }
+
     /// Large writes wait while the window is full, and then proceed in the order in which they began to wait.
     #[inline]
     fn waits_for_memory(
@@ -464,7 +495,7 @@ impl Connection {
     ) -> bool {
         let (op, bytes) = write;
         let waits = bytes > SMALL_WRITE_BYTES
-            && (scratch.waits_for_memory || port.core.memory.window() == Window::Full)
+            && (scratch.waits_for_memory || is_window_full(port))
             && !self.is_throttled(port, op, now);
         if waits {
             scratch.waits_for_memory = true;

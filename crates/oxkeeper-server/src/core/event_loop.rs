@@ -449,7 +449,8 @@ impl<R: CoreReplica + 'static> Core for EventLoop<R> {
         is_last
     }
     fn next_deadline(&self) -> Millis {
-        self.replica.next_deadline()
+        let replica = self.replica.next_deadline();
+        self.peers.as_ref().and_then(Peers::next_deadline).map_or(replica, |peers| peers.min(replica))
     }
 }
 

@@ -1,7 +1,7 @@
 //! The packets for one quorum connection since its last flush. Large transactions are referenced instead of copied.
 
 use bytes::Bytes;
-use oxkeeper_machine::net::TcpStream;
+use oxkeeper_machine::net::{SendWindow, TcpStream};
 use oxkeeper_proto::quorum::Packet;
 use std::io::{self, ErrorKind, IoSlice};
 
@@ -15,12 +15,14 @@ pub(super) struct Batch {
     encoded: Vec<u8>,
     /// Each belongs at its position in `encoded`.
     payloads: Vec<(usize, Bytes)>,
+    payload_bytes: usize,
 }
 
 impl Batch {
     pub fn push(&mut self, packet: &Packet) {
         if let Some((position, txn)) = packet.write_around_payload(&mut self.encoded, REFERENCED_BYTES_MIN) {
             self.payloads.push((position, txn.clone()));
+            self.payload_bytes += txn.len();
         }
     }
 
@@ -34,11 +36,12 @@ impl Batch {
     }
 
     pub fn len(&self) -> usize {
-        self.encoded.len() + self.payloads.iter().map(|(_, payload)| payload.len()).sum::<usize>()
+        self.encoded.len() + self.payload_bytes
     }
 
     pub fn clear(&mut self) {
         self.payloads.clear();
+        self.payload_bytes = 0;
         self.encoded.clear();
         self.encoded.shrink_to(KEPT_BYTES_MAX);
     }
@@ -53,11 +56,17 @@ impl Batch {
         parts
     }
 
-    /// Writes until done or until the socket would block, and returns the number of bytes.
-    pub fn send_now(&self, socket: &TcpStream) -> io::Result<usize> {
+    /// Writes until done or until the socket or the window is full, and returns the number of bytes.
+    pub fn send_now(&self, socket: &TcpStream, window: &mut SendWindow) -> io::Result<usize> {
         let (mut left, mut sent) = (&mut self.parts()[..], 0);
         while !left.is_empty() {
-            match socket.send_now_vectored(left) {
+            let wanted = self.len() - sent;
+            let result = match window.reserve(socket, wanted) {
+                0 => break,
+                granted if granted == wanted => socket.send_now_vectored(left),
+                granted => socket.send_now_vectored(&prefix(left, granted)),
+            };
+            match result {
                 Ok(n) => {
                     IoSlice::advance_slices(&mut left, n);
                     sent += n;
@@ -80,6 +89,20 @@ impl Batch {
     }
 }
 
+/// The first `bytes` of `parts`.
+fn prefix<'a>(parts: &'a [IoSlice], mut bytes: usize) -> Vec<IoSlice<'a>> {
+    let mut prefix = Vec::new();
+    for part in parts {
+        let length = part.len().min(bytes);
+        prefix.push(IoSlice::new(&part[..length]));
+        bytes -= length;
+        if bytes == 0 {
+            break;
+        }
+    }
+    prefix
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -100,6 +123,8 @@ mod tests {
             let mut batch = Batch::default();
             packets.iter().for_each(|packet| batch.push(packet));
             assert_eq!((batch.payloads.len(), batch.len()), (2, plain.len()));
+            let start = Vec::from_iter(prefix(&batch.parts(), sent).iter().flat_map(|part| part.to_vec()));
+            assert_eq!(start, plain[..sent]);
             assert_eq!(batch.take_after(sent), plain[sent..]);
         }
     }

@@ -19,6 +19,8 @@ use oxkeeper_machine::sync::atomic::AtomicBool;
 use oxkeeper_machine::sync::atomic::Ordering::{Acquire, Release};
 use oxkeeper_machine::sync::{Arc, Mutex};
 use oxkeeper_machine::time::{Duration, Instant};
+use oxkeeper_proto::extension::capability::FLOW_CONTROL;
+use oxkeeper_proto::extension::flow_control::WritePause;
 use oxkeeper_proto::quorum::{Packet, PacketRead, PacketReader};
 use oxkeeper_replica::Event;
 use oxkeeper_replica::admission_io::AdmissionEvent;
@@ -106,10 +108,13 @@ impl Intake {
     /// Back-pressure: input stays in the socket while the disk lags. After a long wait the peer appears silent, but by
     /// then the local disk counts as stalled too.
     fn wait_for_the_disk(&self) {
-        while self.shared.server.history.backlog.is_full()
-            && self.link.is_open()
-            && self.shared.core.supervisor.sleep(DISK_PAUSE)
-        {}
+        while self.is_disk_behind() && self.link.is_open() && self.shared.core.supervisor.sleep(DISK_PAUSE) {}
+    }
+
+    /// A leader needs its learners' ACKs, so it pauses their writers instead, and stops reading only if that has no effect.
+    fn is_disk_behind(&self) -> bool {
+        let backlog = &self.shared.server.history.backlog;
+        if self.link.side == Side::Leader { backlog.is_overrun() } else { backlog.is_full() }
     }
 
     /// Reads once and returns the number of bytes. An error ends the link.
@@ -137,7 +142,7 @@ impl Guest for Intake {
     /// The reader thread handles errors, back-pressure and snapshots.
     fn run(&self, is_closed: bool, _: &mut Vec<CoreEvent>) -> Option<Duration> {
         let mut decoder = lock(&self.decoder);
-        if is_closed || !decoder.is_steady() || self.shared.server.history.backlog.is_full() {
+        if is_closed || !decoder.is_steady() || self.is_disk_behind() {
             return None;
         }
         if self.take(&mut decoder, false).is_err() {
@@ -284,6 +289,12 @@ impl FrameDecoder {
                     }
                     rest.advance(consumed);
                     link.stats.on_receive(&packet);
+                    if let Some(pause) = WritePause::decode(&packet).filter(|_| link.side != Side::Leader) {
+                        link.leader_pause.set(pause);
+                        shared.has_new_pause.store(true, Release);
+                        self.events.push(CoreEvent::Input(oxkeeper_replica::Input::Tick).into());
+                        continue;
+                    }
                     self.has_pinged |= matches!(packet, Packet::Ping { .. });
                     let snap = match packet {
                         Packet::Snap { zxid } if link.side != Side::Leader => Some(zxid),
@@ -339,7 +350,8 @@ fn describe_malformed(fault: &str) -> String {
 fn identify_learner(link: &PeerLink, packet: &Packet) {
     if let Packet::FollowerInfo { info, .. } | Packet::ObserverInfo { info, .. } = packet {
         let server = info.server.map_or(-1, |server| server.0);
-        link.introduced(server);
+        let is_follower = matches!(packet, Packet::FollowerInfo { .. });
+        link.introduced(server, is_follower, FLOW_CONTROL.any_in(info.protocol_version));
         tracing::info!("{} connected as a learner", link.peer());
     }
 }

@@ -2,17 +2,22 @@
 //!
 //! The core writes each batch directly to the socket. Only what the socket does not accept, or what must follow a
 //! snapshot, goes to the writer thread ([`super::link_threads`]). The connection is closed when more than
-//! [`LINK_BYTES_MAX`] is queued, or earlier for a learner that lags behind the quorum.
+//! [`LINK_BYTES_MAX`] is queued, or earlier for a learner that lags behind the quorum. For a follower that keeps reading,
+//! writers are slowed before that ([`super::flow_control`]).
 
 use super::batch::Batch;
+use super::held_requests::HeldRequests;
 use super::link_stats::LinkStats;
 use crate::observability::metrics::SummaryView;
 use crate::observability::metrics::send_queue::SendQueueMetrics;
 use crate::shared::memory::MemoryState;
+use crate::shared::write_pause::{SharedPause, pause_for};
 use crate::util::lock::lock;
-use oxkeeper_machine::net::TcpStream;
+use oxkeeper_machine::net::{SendWindow, TcpStream};
 use oxkeeper_machine::sync::atomic::{AtomicBool, AtomicI64, Ordering::Relaxed};
 use oxkeeper_machine::sync::{Condvar, Mutex, PoisonError};
+use oxkeeper_machine::time::{Duration, Instant};
+use oxkeeper_proto::extension::flow_control::WritePause;
 use oxkeeper_proto::quorum::Packet;
 use oxkeeper_proto::status::{is_handshake, write_handshake};
 use oxkeeper_tree::ImageId;
@@ -21,13 +26,18 @@ use oxkeeper_types::history::MemberStatus;
 use oxkeeper_types::limits::LINK_BYTES_MAX;
 use oxkeeper_zab::{LinkEnd, LinkId};
 use std::collections::VecDeque;
+use std::io;
 use std::net::{Shutdown, SocketAddr};
 
 /// Queued buffers are coalesced up to this size.
 const COALESCED_BYTES_MAX: usize = 1 << 20;
 
-/// Committed data that may be queued for a learner. Beyond it, the learner is disconnected and resyncs.
+/// Committed data that may be queued for an observer or a stalled follower. Beyond it, the learner is disconnected and resyncs.
 const LAG_BYTES_MAX: usize = 128 << 20;
+
+/// A follower has stalled if it takes longer than this to read that much. Writers then no longer wait for it.
+const PROGRESS_TIMEOUT: Duration = Duration::from_secs(2);
+const PROGRESS_BYTES: usize = 256 << 10;
 
 /// This server's end of the connection.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -44,6 +54,8 @@ pub struct PeerLink {
     pub(crate) stats: LinkStats,
     pub(super) side: Side,
     pub(super) socket: TcpStream,
+    /// What the leader or observer master last asked for.
+    pub(super) leader_pause: SharedPause,
     queue: Mutex<Queue>,
     wake: Condvar,
     /// The peer's server ID, or -1 until it has sent one.
@@ -60,7 +72,10 @@ struct Queue {
     fresh: Batch,
     /// For the writer thread.
     items: VecDeque<Item>,
-    /// Bytes in `items` and in the buffer being written.
+    /// Follows `items` and `fresh`.
+    held: HeldRequests,
+    window: SendWindow,
+    /// Unsent bytes in `items` and in the buffer being written.
     waiting: usize,
     /// Raises the queue limit by the size of the history being sent to the peer.
     allowance: usize,
@@ -69,6 +84,15 @@ struct Queue {
     image_taken: usize,
     /// A snapshot was queued since the queue was last empty.
     has_image: bool,
+    is_sending_image: bool,
+    is_follower: bool,
+    /// When the writer thread last completed [`PROGRESS_BYTES`], and what it has written since.
+    progress_at: Option<Instant>,
+    progress_bytes: usize,
+    /// The pause that the learner knows of. `None` if it does not support flow control.
+    announced: Option<WritePause>,
+    /// UPTODATE has been queued.
+    is_up_to_date: bool,
     /// Sizes of the proposals on this link that have no COMMIT yet, oldest first.
     uncommitted: VecDeque<usize>,
     /// The writer thread is sending an item.
@@ -91,6 +115,7 @@ impl PeerLink {
             stats: LinkStats::new(),
             side,
             socket,
+            leader_pause: SharedPause::default(),
             queue: Mutex::default(),
             wake: Condvar::new(),
             server: AtomicI64::new(match side {
@@ -100,6 +125,10 @@ impl PeerLink {
             unidentified: AtomicBool::new(side == Side::Leader),
             closed: AtomicBool::new(false),
         }
+    }
+
+    pub(super) fn server(&self) -> ServerId {
+        ServerId(self.server.load(Relaxed))
     }
 
     /// The peer's ID and address, for log messages.
@@ -117,13 +146,17 @@ impl PeerLink {
     /// The batches of packets and the bytes that wait for the socket.
     pub(crate) fn queued(&self) -> (usize, usize) {
         let queue = lock(&self.queue);
-        (queue.items.len(), queue.waiting)
+        (queue.items.len(), queue.unsent_bytes())
     }
     pub fn is_nameless(&self) -> bool {
         self.unidentified.load(Relaxed)
     }
     /// Records the learner's ID; -1 if it sent none.
-    pub(super) fn introduced(&self, server: i64) {
+    pub(super) fn introduced(&self, server: i64, is_follower: bool, has_flow_control: bool) {
+        let mut queue = lock(&self.queue);
+        queue.is_follower = is_follower;
+        queue.announced = has_flow_control.then_some(WritePause::None);
+
         self.server.store(server, Relaxed);
         self.unidentified.store(false, Relaxed);
     }
@@ -143,19 +176,25 @@ impl PeerLink {
 
     /// Does what [`PeerLink::put`] does for any number of packets, under one lock. A handshake packet carries `status`.
     pub(super) fn sender(&self, status: Option<&MemberStatus>) -> impl FnMut(&Packet) {
-        let (mut queue, peer) = (lock(&self.queue), ServerId(self.server.load(Relaxed)));
+        let (mut queue, peer) = (lock(&self.queue), self.server());
         move |packet| {
             self.stats.on_send(packet);
             match packet {
                 Packet::Proposal { txn, .. } => queue.uncommitted.push_back(txn.len()),
                 Packet::Commit { .. } | Packet::CommitAndActivate { .. } => drop(queue.uncommitted.pop_front()),
+                Packet::UpToDate { .. } => queue.is_up_to_date = true,
                 _ => {}
+            }
+            queue.metrics.packet_added();
+
+            let ahead = queue.waiting + queue.fresh.len();
+            if self.side != Side::Leader && queue.held.hold(packet, ahead) {
+                return;
             }
             match status.filter(|_| is_handshake(packet)) {
                 Some(status) => write_handshake(packet, &status.for_peer(peer), queue.fresh.encoded()),
                 None => queue.fresh.push(packet),
             }
-            queue.metrics.packet_added();
         }
     }
 
@@ -168,6 +207,7 @@ impl PeerLink {
         let mut queue = lock(&self.queue);
         queue.defer_fresh(0);
         queue.has_image = true;
+        queue.is_sending_image = true;
         queue.items.push_back(Item::Image { image, generation });
         drop(queue);
         self.wake.notify_one();
@@ -184,22 +224,26 @@ impl PeerLink {
     }
 
     /// Like [`PeerLink::flush`], and also disconnects a lagging learner for which there is no memory.
-    pub(super) fn flush_within(&self, memory: &MemoryState) {
+    /// Returns whether anything is left to the writer thread.
+    pub(super) fn flush_within(&self, memory: &MemoryState) -> bool {
         let mut queue = lock(&self.queue);
-        if queue.fresh.is_empty() {
-            return;
+        if queue.fresh.is_empty() && queue.held.bytes() == 0 {
+            return false;
         }
         if queue.ended {
             queue.fresh.clear();
-            return;
+            return false;
         }
         let mut sent = 0;
         if queue.items.is_empty() && !queue.writing {
-            match queue.fresh.send_now(&self.socket) {
+            let Queue { fresh, window, .. } = &mut *queue;
+            match fresh.send_now(&self.socket, window) {
                 Ok(n) if n == queue.fresh.len() => {
                     queue.metrics.sent_directly();
                     queue.fresh.clear();
-                    return;
+                    if queue.held.bytes() == 0 {
+                        return false;
+                    }
                 }
                 Ok(n) => sent = n,
                 // The lost bytes leave a gap in the stream, so the link must end. The reader would not notice a
@@ -208,12 +252,13 @@ impl PeerLink {
                     queue.fresh.clear();
                     drop(queue);
                     tracing::warn!("closing the connection with {}: write failed: {error}", self.peer());
-                    return self.shut_down();
+                    self.shut_down();
+                    return false;
                 }
             }
         }
         queue.defer_fresh(sent);
-        let (waiting, max) = (queue.waiting, queue.limit(self.side));
+        let (waiting, max) = (queue.unsent_bytes(), queue.limit(self.side));
         let lacks_memory = self.side == Side::Leader && queue.lacks_memory(memory);
         drop(queue);
         if lacks_memory {
@@ -231,6 +276,25 @@ impl PeerLink {
             self.shut_down();
         }
         self.wake.notify_one();
+        true
+    }
+
+    /// The pause that keeps this link's queue within its limits.
+    pub(super) fn needed_pause(&self, memory: &MemoryState) -> WritePause {
+        lock(&self.queue).needed_pause(memory, Instant::now())
+    }
+
+    /// Notifies a serving learner, unless it knows already.
+    pub(super) fn announce_pause(&self, pause: WritePause) {
+        let mut queue = lock(&self.queue);
+        if !queue.is_up_to_date || queue.announced.is_none_or(|announced| announced == pause) {
+            return;
+        }
+        queue.announced = Some(pause);
+        drop(queue);
+
+        self.put(&pause.encode());
+        self.flush();
     }
 
     /// Flushes without blocking, and closes. The core gets no `LinkClosed`.
@@ -280,7 +344,7 @@ impl PeerLink {
             if queue.ended {
                 return None;
             }
-            if let Some(item) = queue.items.pop_front() {
+            if let Some(item) = queue.items.pop_front().or_else(|| queue.release_held()) {
                 queue.writing = true;
                 return Some(item);
             }
@@ -288,16 +352,38 @@ impl PeerLink {
             queue = self.wake.wait(queue).unwrap_or_else(PoisonError::into_inner);
         }
     }
-    /// Records the progress of a snapshot transfer.
-    pub(super) fn image_taken(&self, bytes: usize) {
-        lock(&self.queue).image_taken += bytes;
+
+    /// How many of `wanted` bytes the writer may send now.
+    pub(super) fn reserve(&self, wanted: usize) -> io::Result<usize> {
+        let mut queue = lock(&self.queue);
+        if queue.ended {
+            return Err(io::ErrorKind::BrokenPipe.into());
+        }
+        Ok(queue.window.reserve(&self.socket, wanted))
     }
 
-    /// Completes an item of `bytes`. A failed write ends the link.
-    pub(super) fn written(&self, bytes: usize, succeeded: bool) {
+    /// Records the progress of a snapshot transfer.
+    pub(super) fn image_taken(&self, bytes: usize) {
+        let mut queue = lock(&self.queue);
+        queue.image_taken += bytes;
+        queue.record_progress(bytes, Instant::now());
+    }
+
+    pub(super) fn image_sent(&self) {
+        lock(&self.queue).is_sending_image = false;
+    }
+
+    /// Records the progress of any other item.
+    pub(super) fn bytes_taken(&self, bytes: usize) {
         let mut queue = lock(&self.queue);
         queue.waiting -= bytes;
         queue.metrics.written(bytes);
+        queue.record_progress(bytes, Instant::now());
+    }
+
+    /// Completes an item. A failed write ends the link.
+    pub(super) fn written(&self, succeeded: bool) {
+        let mut queue = lock(&self.queue);
         queue.writing = false;
         if !succeeded {
             queue.ended = true;
@@ -321,13 +407,46 @@ impl PeerLink {
 }
 
 impl Queue {
+    fn unsent_bytes(&self) -> usize {
+        self.waiting + self.held.bytes()
+    }
+
+    fn record_progress(&mut self, bytes: usize, now: Instant) {
+        self.progress_bytes += bytes;
+        if self.progress_bytes >= PROGRESS_BYTES {
+            self.progress_bytes = 0;
+            self.progress_at = Some(now);
+        }
+    }
+
+    fn is_progressing_follower(&self, now: Instant) -> bool {
+        self.is_follower && self.progress_at.is_some_and(|at| now - at < PROGRESS_TIMEOUT)
+    }
+
+    fn needed_pause(&self, memory: &MemoryState, now: Instant) -> WritePause {
+        if !self.is_progressing_follower(now) {
+            return WritePause::None;
+        }
+
+        let live = self.waiting.saturating_sub(self.allowance);
+        let for_link = pause_for(live.saturating_sub(self.image_taken), LINK_BYTES_MAX);
+        // No memory is freed before the snapshot ends, which writers cannot wait for.
+        if self.is_sending_image {
+            return for_link;
+        }
+
+        let memory_max = usize::try_from(memory.lag_max(self.has_image)).unwrap_or(usize::MAX);
+        for_link.max(pause_for(live, memory_max))
+    }
+
     /// Uncommitted proposals are no sign of lag: the quorum may be waiting for this very follower.
     fn limit(&self, side: Side) -> usize {
-        let live = if side == Side::Leader && self.waiting > LAG_BYTES_MAX {
-            LINK_BYTES_MAX.min(LAG_BYTES_MAX + self.uncommitted.iter().sum::<usize>())
-        } else {
-            LINK_BYTES_MAX
-        };
+        let live =
+            if side == Side::Leader && self.waiting > LAG_BYTES_MAX && !self.is_progressing_follower(Instant::now()) {
+                LINK_BYTES_MAX.min(LAG_BYTES_MAX + self.uncommitted.iter().sum::<usize>())
+            } else {
+                LINK_BYTES_MAX
+            };
         live + self.allowance + self.image_taken
     }
 
@@ -336,6 +455,18 @@ impl Queue {
             (self.waiting.saturating_sub(self.allowance) as u64).saturating_sub(memory.lag_max(self.has_image));
         excess > 0 && excess > self.uncommitted.iter().sum::<usize>() as u64
             || self.has_image && memory.has_saved_too_much()
+    }
+
+    /// Earlier requests may still be in `fresh`, whose flush wakes the writer again.
+    fn release_held(&mut self) -> Option<Item> {
+        if !self.fresh.is_empty() {
+            return None;
+        }
+
+        let bytes = self.held.release()?;
+        self.waiting += bytes.len();
+        self.metrics.deferred(bytes.len());
+        Some(Item::Bytes(bytes))
     }
 
     /// Leaves the batch, apart from its first `sent` bytes, to the writer thread.
@@ -356,9 +487,11 @@ impl Queue {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use oxkeeper_machine::time::Duration;
+    use crate::peer::held_requests::AHEAD_BYTES_MAX;
+    use crate::shared::memory::MemoryLimit;
+    use oxkeeper_proto::quorum::Forwarded;
     use oxkeeper_tree::{Tree, TreeOptions};
-    use oxkeeper_types::Zxid;
+    use oxkeeper_types::{OpCode, SessionId, Xid, Zxid};
     use std::io::{ErrorKind, Read};
     use std::net::TcpListener;
 
@@ -399,6 +532,95 @@ mod tests {
         lock(&link.queue).waiting = 2 * LINK_BYTES_MAX;
         send(&link);
         assert_eq!(peer.read(&mut [0; 1]).unwrap(), 0, "it reads slower than the traffic grows");
+    }
+
+    fn encode(packets: &[Packet]) -> Vec<u8> {
+        let mut bytes = Vec::new();
+        packets.iter().for_each(|packet| packet.write(&mut bytes));
+        bytes
+    }
+
+    /// Takes everything that is queued, as the writer thread does.
+    fn drain(link: &PeerLink) -> Vec<u8> {
+        let mut sent = Vec::new();
+        while link.queued().1 > 0 {
+            let Some(Item::Bytes(bytes)) = link.next_item() else { panic!("only packets were queued") };
+            link.bytes_taken(bytes.len());
+            sent.extend(bytes);
+        }
+        sent
+    }
+
+    #[test]
+    fn acks_overtake_a_backlog_of_requests_and_both_keep_their_order() {
+        let ack = |zxid| Packet::Ack { zxid: Zxid(zxid) };
+        let request = |xid, bytes| {
+            let body = vec![0; bytes].into();
+            let request = Forwarded { session: SessionId(1), xid: Xid(xid), op: OpCode::SetData.number(), body };
+            Packet::Request { request, auth: [].into() }
+        };
+        let large = |xid| request(xid, AHEAD_BYTES_MAX);
+
+        let (link, _peer) = link();
+        lock(&link.queue).writing = true;
+        for packet in [large(1), large(2), ack(1), request(3, 1), ack(2)] {
+            link.put(&packet);
+            link.flush();
+        }
+
+        assert!(drain(&link) == encode(&[large(1), ack(1), ack(2), large(2), request(3, 1)]));
+    }
+
+    #[test]
+    fn a_pause_is_announced_once_and_only_to_a_serving_learner_that_supports_it() {
+        let packets = [Packet::UpToDate { zxid: Zxid::NONE }, WritePause::Large.encode(), WritePause::None.encode()];
+        for (has_flow_control, expected) in [(true, &packets[..]), (false, &packets[..1])] {
+            let (mut link, _peer) = link();
+            link.side = Side::Leader;
+            link.introduced(2, true, has_flow_control);
+            lock(&link.queue).writing = true;
+
+            link.announce_pause(WritePause::Large);
+            link.put(&packets[0]);
+            link.flush();
+            for pause in [WritePause::Large, WritePause::Large, WritePause::None] {
+                link.announce_pause(pause);
+            }
+
+            assert_eq!(drain(&link), encode(expected));
+        }
+    }
+
+    #[test]
+    fn writers_wait_only_for_a_follower_that_makes_progress() {
+        let now = Instant::now();
+        let memory = MemoryState::default();
+        let mut queue = Queue { is_follower: true, ..Queue::default() };
+        queue.record_progress(PROGRESS_BYTES, now);
+        for (mib, pause) in [(128, WritePause::None), (129, WritePause::Large), (225, WritePause::All)] {
+            queue.waiting = mib << 20;
+            assert_eq!(queue.needed_pause(&memory, now), pause);
+        }
+
+        let later = now + PROGRESS_TIMEOUT;
+        queue.record_progress(1, later);
+        assert_eq!(queue.needed_pause(&memory, later), WritePause::None, "a trickle");
+
+        queue.is_follower = false;
+        assert_eq!(queue.needed_pause(&memory, now), WritePause::None, "an observer");
+    }
+
+    #[test]
+    fn writers_wait_before_memory_is_short_but_not_for_a_snapshot() {
+        let now = Instant::now();
+        let memory = MemoryState::default();
+        memory.set_limit(MemoryLimit { bytes: 64 << 20, source: "the test" }, false, 1 << 20);
+        let mut queue = Queue { is_follower: true, waiting: 16 << 20, progress_at: Some(now), ..Queue::default() };
+        assert_eq!(queue.needed_pause(&memory, now), WritePause::Large);
+        assert!(!queue.lacks_memory(&memory));
+
+        queue.is_sending_image = true;
+        assert_eq!(queue.needed_pause(&memory, now), WritePause::None);
     }
 
     #[test]

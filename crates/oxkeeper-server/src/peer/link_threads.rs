@@ -11,12 +11,20 @@ use crate::shared::core_queue::{CoreEvent, to_core};
 use crate::util::lock::lock;
 use oxkeeper_machine::net::TcpStream;
 use oxkeeper_machine::sync::Arc;
+use oxkeeper_machine::thread::sleep;
+use oxkeeper_machine::time::Duration;
 use oxkeeper_proto::quorum::SNAP_SIGNATURE;
 use oxkeeper_replica::Input as ReplicaInput;
 use oxkeeper_tree::{ImageId, ImageProgress};
 use oxkeeper_zab::{Input, LinkId};
 use std::io::{self, ErrorKind, Write};
 use std::net::SocketAddr;
+
+/// Progress is recorded after at most this much.
+const WRITE_BYTES_MAX: usize = 256 << 10;
+/// The bounds of the polling interval while the send window is full.
+const POLL_MIN: Duration = Duration::from_micros(50);
+const POLL_MAX: Duration = Duration::from_millis(10);
 
 /// Registers a connected socket as a link, calls `announce` to notify the core, and starts the link's threads.
 pub fn start(
@@ -62,12 +70,12 @@ pub fn start(
 
 fn write_all(shared: &PeerShared, link: &PeerLink) {
     while let Some(item) = link.next_item() {
-        let (bytes, written) = match item {
-            Item::Bytes(bytes) => (bytes.len(), (&link.socket).write_all(&bytes)),
+        let written = match item {
+            Item::Bytes(bytes) => write_paced(link, &bytes, None, PeerLink::bytes_taken),
             Item::Image { image, generation } => {
                 let written = write_image(shared, link, image, generation);
                 shared.core.put_one(CoreEvent::Input(ReplicaInput::ImageSent { image }));
-                (0, written)
+                written
             }
         };
         match &written {
@@ -80,7 +88,7 @@ fn write_all(shared: &PeerShared, link: &PeerLink) {
             }
             _ => {}
         }
-        link.written(bytes, written.is_ok());
+        link.written(written.is_ok());
     }
     for item in link.unsent() {
         if let Item::Image { image, .. } = item {
@@ -89,13 +97,39 @@ fn write_all(shared: &PeerShared, link: &PeerLink) {
     }
 }
 
+/// Writes within the link's send window. Fails with `WouldBlock` if that stays full for `timeout`.
+fn write_paced(
+    link: &PeerLink,
+    mut bytes: &[u8],
+    timeout: Option<Duration>,
+    on_progress: fn(&PeerLink, usize),
+) -> io::Result<()> {
+    let mut waited = Duration::ZERO;
+    while !bytes.is_empty() {
+        let granted = link.reserve(bytes.len().min(WRITE_BYTES_MAX))?;
+        if granted > 0 {
+            (&link.socket).write_all(&bytes[..granted])?;
+            on_progress(link, granted);
+            bytes = &bytes[granted..];
+            waited = Duration::ZERO;
+        } else if timeout.is_some_and(|timeout| waited >= timeout) {
+            return Err(ErrorKind::WouldBlock.into());
+        } else {
+            let interval = (waited / 2).clamp(POLL_MIN, POLL_MAX);
+            sleep(interval);
+            waited += interval;
+        }
+    }
+    Ok(())
+}
+
 /// Streams a snapshot: sessions, ACLs, nodes, the end marker, then the signature.
 fn write_image(shared: &PeerShared, link: &PeerLink, image: ImageId, generation: u64) -> io::Result<()> {
     let server = &shared.server;
     let gone = || io::Error::other("the state was replaced during the snapshot transfer");
     // A learner that reads nothing for this long has failed. Only this thread blocks on writes.
-    let pause = shared.options.snapshot_pause_max;
-    link.socket.set_write_timeout(Some(pause).filter(|pause| !pause.is_zero()))?;
+    let timeout = Some(shared.options.snapshot_pause_max).filter(|pause| !pause.is_zero());
+    link.socket.set_write_timeout(timeout)?;
     let mut cursor = {
         let state = server.handover.read();
         if server.history.generation() != generation || !state.tree.has_image(image) {
@@ -115,13 +149,15 @@ fn write_image(shared: &PeerShared, link: &PeerLink, image: ImageId, generation:
             }
             progress = state.tree.image_next(&mut cursor, &mut piece, piece_bytes);
         }
-        (&link.socket).write_all(&piece)?;
+        write_paced(link, &piece, timeout, PeerLink::image_taken)?;
         sent += piece.len();
-        link.image_taken(piece.len());
     }
     let mut signature = (SNAP_SIGNATURE.len() as u32).to_be_bytes().to_vec();
     signature.extend_from_slice(SNAP_SIGNATURE.as_bytes());
     (&link.socket).write_all(&signature)?;
+    // From here on, Zab's timeouts apply.
+    link.socket.set_write_timeout(None)?;
+    link.image_sent();
     tracing::info!("sent a snapshot of {sent} bytes to {}", link.peer());
     Ok(())
 }

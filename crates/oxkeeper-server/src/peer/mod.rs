@@ -11,6 +11,7 @@
 //! | [`link`] | The sending half of a quorum connection |
 //! | [`intake`] | Its receiving half |
 //! | [`link_threads`] | Its reader and writer threads |
+//! | `flow_control` | Slows writers while a follower or the disk lags |
 //! | [`learner_listener`] | Accepts learners, and holds them during an election |
 //! | `observer_port` | The listeners of an observer master |
 //! | [`learner_dial`] | Connects to the leader |
@@ -31,6 +32,8 @@ pub mod directory;
 mod election_auth;
 pub mod election_link;
 pub mod election_mesh;
+mod flow_control;
+mod held_requests;
 pub mod history_reader;
 pub mod intake;
 pub mod learner_dial;

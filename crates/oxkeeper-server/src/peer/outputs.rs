@@ -1,5 +1,6 @@
 //! Executes the replica's peer outputs. It runs as part of the core.
 
+use super::flow_control::FlowControl;
 use super::learner_dial::MasterDial;
 use super::oracle::OracleFile;
 use super::role_events::RoleEvents;
@@ -34,6 +35,7 @@ pub struct Peers {
     questions: BTreeMap<ServerId, Vec<u8>>,
     /// Links to flush.
     touched: Vec<LinkId>,
+    flow_control: FlowControl,
     /// When the latest election began.
     looking_since: Instant,
     looking: bool,
@@ -98,6 +100,7 @@ impl Peers {
             frames: BTreeMap::new(),
             questions: BTreeMap::new(),
             touched: Vec::new(),
+            flow_control: FlowControl::default(),
             looking_since: Instant::now(),
             looking: true,
             dialled_before: false,
@@ -211,15 +214,22 @@ impl Peers {
         lock(&self.shared.links).get(&link).map(|open| open.send_queue_metrics())
     }
 
+    /// When [`Peers::carry_out`] must be called, even without outputs.
+    pub(crate) fn next_deadline(&self) -> Option<Millis> {
+        self.flow_control.next_deadline()
+    }
+
     fn flush(&mut self, last: &[LinkId]) {
+        let mut has_backlog = false;
         if !self.touched.is_empty() {
             self.touched.sort_unstable_by_key(|link| (last.contains(link), *link));
             self.touched.dedup();
             let links = lock(&self.shared.links);
             for link in self.touched.drain(..).filter_map(|link| links.get(&link)) {
-                link.flush_within(&self.shared.core.memory);
+                has_backlog |= link.flush_within(&self.shared.core.memory);
             }
         }
+        self.flow_control.review(&self.shared, has_backlog, self.clock);
         if !self.frames.is_empty() || !self.questions.is_empty() {
             self.shared.tell(|inbox| {
                 inbox.frames.append(&mut self.frames);

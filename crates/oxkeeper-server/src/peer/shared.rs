@@ -27,6 +27,8 @@ pub struct PeerShared {
     /// Open connections of the quorum port.
     pub links: Mutex<HashMap<LinkId, Arc<PeerLink>, foldhash::fast::FixedState>>,
     links_made: AtomicU64,
+    /// A link's `leader_pause` has changed.
+    pub(super) has_new_pause: AtomicBool,
     /// `observerMasterPort`
     pub(crate) observer_port: Option<u16>,
     pub(crate) is_serving_follower: AtomicBool,
@@ -86,6 +88,7 @@ impl PeerShared {
             links: Mutex::default(),
             tracked_messages: Default::default(),
             links_made: AtomicU64::new(0),
+            has_new_pause: AtomicBool::new(false),
             observer_port: None,
             is_serving_follower: AtomicBool::new(false),
             oracle_path: None,

@@ -41,7 +41,7 @@ pub enum DiskRequest {
 }
 
 /// The disk thread's input. It never blocks the core, which must keep handling timers and disk results, so the bound is
-/// upstream: above `DISK_BYTES_MAX` of unsynced transactions, the server reads neither client writes nor peer links
+/// upstream: above `DISK_BYTES_MAX` of unsynced transactions, the server reads neither client writes nor its leader
 /// ([`crate::shared::history::Backlog`]). Requests that were already on their way to the core come on top. An ensemble member
 /// whose disk does not respond for `syncLimit` also gives up its role, and then receives nothing.
 #[derive(Default)]

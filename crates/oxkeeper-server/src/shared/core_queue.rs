@@ -9,6 +9,7 @@ use crate::shared::memory::MemoryState;
 use crate::shared::read_barrier::ReadBarrier;
 use crate::shared::space::SpaceState;
 use crate::shared::transfer::TransferMailbox;
+use crate::shared::write_pause::SharedPause;
 use crate::util::clock::Clock;
 use crate::util::lock::lock;
 use crate::util::supervisor::Supervisor;
@@ -111,6 +112,7 @@ pub struct CoreQueue {
     /// The budget that the core reads before each round.
     pub(crate) space: Arc<SpaceState>,
     pub(crate) memory: MemoryState,
+    pub(crate) write_pause: SharedPause,
     /// Locked by the combiner. Present while the core thread runs.
     worker: Mutex<Option<Worker>>,
 }

@@ -3,10 +3,12 @@
 use crate::shared::member_history::MemberHistory;
 use crate::shared::options::FileOptions;
 use crate::shared::state::SharedState;
+use crate::shared::write_pause::pause_for;
 use crate::util::lock::lock;
 use oxkeeper_machine::sync::atomic::Ordering::{Relaxed, SeqCst};
 use oxkeeper_machine::sync::atomic::{AtomicI64, AtomicU64, AtomicUsize};
 use oxkeeper_machine::sync::{Arc, Mutex, MutexGuard};
+use oxkeeper_proto::extension::flow_control::WritePause;
 use oxkeeper_replica::State;
 use oxkeeper_storage::Disk;
 use oxkeeper_storage::snapshot::SnapshotWriter;
@@ -48,7 +50,17 @@ impl Backlog {
     }
     /// Whether producers must pause.
     pub fn is_full(&self) -> bool {
-        self.bytes.load(Relaxed) >= *self.bytes_max.get().unwrap_or(&DISK_BYTES_MAX)
+        self.bytes.load(Relaxed) >= self.max()
+    }
+    /// Whether producers have continued although it was full.
+    pub(crate) fn is_overrun(&self) -> bool {
+        self.bytes.load(Relaxed) >= 2 * self.max()
+    }
+    pub(crate) fn needed_pause(&self) -> WritePause {
+        pause_for(self.bytes.load(Relaxed), self.max())
+    }
+    fn max(&self) -> usize {
+        *self.bytes_max.get().unwrap_or(&DISK_BYTES_MAX)
     }
     pub(crate) fn limit(&self, bytes: usize) {
         self.bytes_max.get_or_init(|| bytes.min(DISK_BYTES_MAX));

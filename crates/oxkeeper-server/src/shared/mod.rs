@@ -17,3 +17,4 @@ pub(crate) mod space;
 pub mod state;
 pub(crate) mod transfer;
 pub(crate) mod views;
+pub(crate) mod write_pause;

@@ -1,0 +1,53 @@
+//! The message with which a leader or observer master slows the writers on its learners.
+
+use super::message::packet;
+use crate::quorum::Packet;
+use bytes::Bytes;
+use oxkeeper_types::Xid;
+
+/// The op of a REQUEST packet that carries a [`WritePause`] as its xid.
+const OP: i32 = 0x4f58_0100;
+
+/// Which client writes must wait. It is sent only to a learner with [`FLOW_CONTROL`](super::capability::FLOW_CONTROL), and
+/// holds until the next one or the end of the connection.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
+pub enum WritePause {
+    #[default]
+    None,
+    Large,
+    All,
+}
+
+impl WritePause {
+    /// Indexed by their numbers on the wire.
+    pub const LEVELS: [WritePause; 3] = [WritePause::None, WritePause::Large, WritePause::All];
+
+    pub fn encode(self) -> Packet {
+        packet(OP, Xid(self as i32), Bytes::new())
+    }
+
+    /// `None` for any other packet.
+    pub fn decode(packet: &Packet) -> Option<WritePause> {
+        match packet {
+            Packet::Request { request, .. } if request.op == OP => {
+                WritePause::LEVELS.into_iter().find(|level| *level as i32 == request.xid.0)
+            }
+            _ => None,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_known_levels_are_decoded() {
+        for level in WritePause::LEVELS {
+            assert_eq!(WritePause::decode(&level.encode()), Some(level));
+        }
+
+        assert_eq!(WritePause::decode(&packet(OP, Xid(3), Bytes::new())), None);
+        assert_eq!(WritePause::decode(&packet(OP + 1, Xid(1), Bytes::new())), None);
+    }
+}
