@@ -6,7 +6,8 @@ use crate::clients::Upstream;
 use bytes::Bytes;
 use oxkeeper_proto::client::keeper::{NOT_AN_ENVELOPE, open_envelope};
 use oxkeeper_proto::extension::capability::{
-    Capabilities, DISK_SPACE, FAILOVER, KEEPER_WRITES, LEASES, SESSION_LEASES, TRANSFER, TRUNCATES_ACROSS_EPOCHS,
+    Capabilities, DISK_SPACE, FAILOVER, FLOW_CONTROL, KEEPER_WRITES, LEASES, SESSION_LEASES, TRANSFER,
+    TRUNCATES_ACROSS_EPOCHS,
 };
 use oxkeeper_proto::quorum::Packet;
 use oxkeeper_types::{Millis, OpCode};
@@ -76,7 +77,7 @@ impl Consensus {
         let flags = TRANSFER | FAILOVER | LEASES | SESSION_LEASES | DISK_SPACE | KEEPER_WRITES;
         match packet {
             Packet::FollowerInfo { info, .. } | Packet::ObserverInfo { info, .. } => {
-                info.protocol_version |= (flags | TRUNCATES_ACROSS_EPOCHS).bits();
+                info.protocol_version |= (flags | TRUNCATES_ACROSS_EPOCHS | FLOW_CONTROL).bits();
             }
             Packet::LeaderInfo { protocol_version, .. } => {
                 if let Some(leaders_version) = self.zab.leader_link().and_then(|link| self.versions.get(&link)) {

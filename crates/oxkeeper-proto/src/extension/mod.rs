@@ -4,6 +4,7 @@
 
 pub mod capability;
 pub mod command;
+pub mod flow_control;
 #[doc(hidden)]
 pub mod lease;
 pub mod message;
