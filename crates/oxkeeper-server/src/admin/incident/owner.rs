@@ -128,8 +128,8 @@ fn semaphore(tree: &Tree, top: &str) -> Option<(String, String)> {
     let queue = format!("{kazoo}{KAZOO_QUEUE}");
     // The queue outlives the semaphore, whose path may since have become a lock.
     let first_child = |parent: &str| tree.node(parent)?.children().nodes().next();
-    let has_long_leases = first_child(kazoo).is_none_or(|child| recognise(child.name()).0 == Recipe::Plain);
-    if tree.contains(kazoo) && tree.contains(&queue) && has_long_leases {
+    let has_leases = first_child(kazoo).is_none_or(|child| recognise(child.name()).0 == Recipe::Plain);
+    if tree.contains(kazoo) && tree.contains(&queue) && has_leases {
         return Some((kazoo.to_owned(), queue));
     }
     let parent = path::parent(top).filter(|_| matches!(path::name(top), "leases" | "locks"));
