@@ -107,7 +107,10 @@ impl Sync {
     pub fn patience(&self, core: &Core) -> Option<Millis> {
         match &self.step {
             Step::Replacing(Replacing { source: Source::Stream | Source::Snapshot, .. }) => None,
-            Step::Receiving(Receiving { acceptance: Acceptance::Acked, .. }) => Some(core.sync_time()),
+            // No probe detects a silent leader yet, and `syncLimit` may be an hour.
+            Step::Receiving(Receiving { acceptance: Acceptance::Acked, .. }) => {
+                Some(core.sync_time().min(core.init_time()))
+            }
             _ => Some(core.init_time()),
         }
     }

@@ -425,6 +425,19 @@ fn silent_leader_times_out() {
     assert_eq!(f.pass(1), ["close 9: Silent", "looking"]);
 }
 
+#[test]
+fn long_sync_limit_does_not_extend_the_wait_for_uptodate() {
+    let options = ZabOptions { sync_limit: 2000, ..ZabOptions::new(ServerId(1), ensemble()) };
+    let mut f = Bench::discovered_with(options, 3);
+
+    f.packet(9, Packet::Diff { zxid: z(1, 3) });
+    f.packet(9, new_leader(2));
+    assert_eq!(f.disk(), ["9 ACK 2.0"]);
+
+    assert!(f.pass(19_999).is_empty(), "initLimit is 10 ticks of 2 s");
+    assert_eq!(f.pass(1), ["close 9: Silent", "looking"]);
+}
+
 /// Delivers a voter's notification from the round that elected the leader.
 fn notify(f: &mut Bench, from: i64, state: PeerState, leader: i64) -> Vec<String> {
     let notification = Notification {
