@@ -222,7 +222,7 @@ pub const MUTANTS: &[Mutant] = &[
         like: "",
         edits: &[(
             "zab/src/leader/learner.rs",
-            "now >= self.heard + sync || progress.oldest.is_some_and(|(_, since)| now >= since + sync)",
+            "now >= self.heard + sync || progress.awaited_since.is_some_and(|since| now >= since + sync)",
             "false",
         )],
     },
