@@ -3,7 +3,7 @@
 use crate::check::Checks;
 use crate::foreign::plan::Others;
 use crate::host::{DurableNow, Running};
-use crate::machine::{self, Observation, Pace};
+use crate::machine::{self, Observation};
 use crate::points;
 use crate::trace::Actor;
 use crate::world::World;
@@ -17,15 +17,11 @@ use oxkeeper_types::persist::{Persist, Persisted};
 use oxkeeper_types::{Epoch, OpCode, Zxid};
 use oxkeeper_zab::RoleChange;
 use oxkeeper_zab::quorum::Quorums;
-use std::sync::atomic::Ordering::Relaxed;
 
 impl World {
     pub(crate) fn check_observation(&mut self, h: usize, seen: Observation) {
         if self.operator.is_some() {
             return self.watch_for_operator(h, seen);
-        }
-        if matches!(seen, Observation::EndOfStep) && self.check.has_ticked(h) && self.is_impaired() {
-            self.check.on_trouble();
         }
         let World { hosts, check, trace, now, died, foreign_peers, options, .. } = self;
         let actor = Actor::Server(h);
@@ -160,12 +156,16 @@ impl World {
             Observation::EndOfStep => {
                 check.end_of_step(h);
                 check.observe(h, running);
+                if check.has_ticked(h) {
+                    check.review_quorum(h, &Quorums::new(&host.list, host.proposed.as_ref()));
+                }
                 check.check_session_expiry(h, running);
             }
             Observation::Applied { last, digest } => {
                 trace.note(*now, actor, "apply", &[last.0, digest as i64], || {
                     format!("through {last}, digest {digest:x}")
                 });
+                check.allow_renewals_by_txns(h, running.applied.0, last);
                 running.applied = (last, digest);
                 if host.conf.is_stale() {
                     check
@@ -182,14 +182,6 @@ impl World {
         if looks {
             self.send_forged_votes(h);
         }
-    }
-
-    /// Whether a fault delays a link or a server.
-    fn is_impaired(&self) -> bool {
-        let is_slow = |pace: &Pace| {
-            pace.hangs.load(Relaxed) || pace.slowness.load(Relaxed) > 1 || pace.slow_kind.load(Relaxed) > 0
-        };
-        self.net.is_impaired(self.now) || self.hosts.iter().any(|host| host.paused || is_slow(&host.pace))
     }
 
     /// The last zxid that a server has applied.

@@ -88,7 +88,7 @@ mutants! {
     AcksBackwards = "acks-backwards", "of several transactions that are logged at once the last one is acknowledged first", "";
     LiarKept = "liar-kept", "a link over which the protocol was broken stays open", "";
     MessagesOvertake = "messages-overtake", "every hundredth packet of a link overtakes the one before it", "";
-    LeaderOutlastsLease = "leader-outlasts-lease", "one voter leads without a quorum for longer than its successors wait", "";
+    LeaderOutlastsLease = "leader-outlasts-lease", "a leader serves its clients without evidence of a quorum", "";
     LearnerWithoutLease = "learner-without-lease", "learners serve without a lease", "";
     ReadOvertakesWrite = "read-overtakes-write", "a resumed session is served before its earlier writes are applied", "";
     LateProbeDropped = "late-probe-dropped", "a learner ignores the notifications of a later epoch until its role ends", "";
@@ -97,6 +97,9 @@ mutants! {
     DeadElectionLinkKept = "dead-election-link-kept", "an election connection that has died silently is never replaced", "";
     ObserverDialHangs = "observer-dial-hangs", "an observer's first dial after losing its master waits for initLimit", "";
     RefusalIgnored = "refusal-ignored", "a server holds its clients although its live leader refuses it", "";
+    ElectionDelaysExpiry = "election-delays-expiry", "a new leader starts the session timeouts a second late", "";
+    ExpiryWithoutQuorum = "expiry-without-quorum", "a leader takes each learner's last report for current", "";
+    LeaseBehindBacklog = "lease-behind-backlog", "lease messages use only the quorum link", "";
 }
 
 impl Mutant {

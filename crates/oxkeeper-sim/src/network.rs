@@ -119,8 +119,6 @@ pub struct Network {
     refused: Vec<bool>,
     /// Lost data is retransmitted with exponential backoff.
     pub(crate) has_backoff: bool,
-    /// The latest retransmission that data has had to wait for.
-    stalled_until: u64,
     delay_us: u64,
     conns: BTreeMap<ConnKey, Conn>,
     next: u64,
@@ -138,7 +136,6 @@ impl Network {
             bandwidth: vec![0; nodes * nodes],
             refused: vec![false; nodes * nodes],
             has_backoff: false,
-            stalled_until: 0,
             delay_us,
             conns: BTreeMap::new(),
             next: 1,
@@ -172,10 +169,19 @@ impl Network {
     pub(crate) fn is_refused(&self, from: Node, to: Node) -> bool {
         self.refused[from * self.nodes + to]
     }
-    /// Whether a fault, or the backoff after one, delays anything.
-    pub(crate) fn is_impaired(&self, now: u64) -> bool {
-        let is_slow = self.slow.iter().chain(&self.bandwidth).any(|value| *value > 0);
-        is_slow || self.cut.contains(&true) || self.refused.contains(&true) || now < self.stalled_until
+    /// Delays what one end of one connection sends.
+    pub(crate) fn stall(&mut self, key: ConnKey, side: Side, until: u64) {
+        self.conns.get_mut(&key).into_iter().for_each(|conn| conn.pipes[side].free_at = until);
+    }
+    /// Resets the connections between servers that have died silently.
+    pub(crate) fn reset_dead_links(&mut self, now: u64) {
+        for key in self.keys() {
+            let conn = self.conns.get_mut(&key).expect("listed above");
+            if conn.kind != Kind::Client && conn.pipes.iter().any(|pipe| pipe.is_dead) {
+                conn.pipes = Default::default();
+                self.reset(now, key);
+            }
+        }
     }
     /// The election connections that have died silently.
     pub(crate) fn dead_election_links(&self) -> impl Iterator<Item = &Conn> {
@@ -191,7 +197,6 @@ impl Network {
         for pipe in self.conns.values_mut().flat_map(|conn| &mut conn.pipes) {
             pipe.scheduled &= pipe.retry.take().is_none();
         }
-        self.stalled_until = 0;
         self.heal(now);
     }
     /// Removes all cuts, refusals, bandwidth limits and extra delays.
@@ -327,7 +332,7 @@ impl Network {
             && self.has_backoff
             && let Some(until) = pipe.stalled_until(now, self.cut[direction], self.cut[reverse])
         {
-            (due, self.stalled_until) = (until, until.max(self.stalled_until));
+            due = until;
         }
         if due > now {
             pipe.scheduled = true;

@@ -133,13 +133,6 @@ impl World {
             if !self.run_until(since + us) {
                 return;
             }
-            // After a fault, a timeout may start only when a lease has ended.
-            let limit = self.check.troubled_at.min(since) + self.check.lease_wait().0 as u64 * 1100 + us;
-            while self.now < limit && self.check.dead_session(&self.live_sessions(), since).is_some() {
-                if !self.run_until(self.now + POLL_MS * 1000) {
-                    return;
-                }
-            }
             // There may be no leader while the disks work through the expiries of many sessions.
             if self.check.counts.leaders == leaders && self.has_leader() {
                 if self.check.counts.expired > expired {

@@ -95,7 +95,6 @@ impl World {
 
     /// Ends the process immediately.
     pub(crate) fn crash(&mut self, h: usize, crash: Crash) {
-        self.check.on_trouble();
         if self.crash_foreign(h, crash) || self.hosts[h].running.is_none() {
             return;
         }
@@ -166,6 +165,9 @@ impl World {
         }
         machine::with(|kernel| kernel.clock = Some(self.hosts[h].clock.clone()));
         machine::resume(thread);
+        machine::with(|kernel| {
+            kernel.seen_leases.drain(..).for_each(|(h, seen)| self.check.on_lease_observation(h, seen))
+        });
         self.process_orders();
         self.poll_startup(h);
         // A stopping server has left its role, and waits for its disk without a limit.

@@ -124,10 +124,6 @@ fn tamper(options: &RunOptions, host: &Host, settings: &mut ServerSettings) {
         (Some(Mutant::ForceSyncOff), _) => settings.files.log.force_sync = false,
         (Some(Mutant::LongRecordRefused), _) => settings.files.recover.record_bytes_max = 200,
         (Some(Mutant::LimitNotPassedOn), Some(ensemble)) => ensemble.zab.sync_limit = 1_000_000,
-        // The highest ID wins the first election.
-        (Some(Mutant::LeaderOutlastsLease), Some(ensemble)) if host.id.0 as usize == options.voters => {
-            ensemble.zab.sync_limit *= 4;
-        }
         (Some(Mutant::QuorumMiscounted), Some(ensemble)) => {
             let index = host.id.0 as usize - 1;
             if index < options.voters {

@@ -14,6 +14,10 @@ use std::fmt;
 /// Session timeouts, from ZooKeeper's default minimum to its default maximum.
 const SESSION_TICKS: [u64; 12] = [2, 2, 3, 4, 5, 6, 8, 8, 10, 12, 16, 20];
 
+/// No fault and no wait grows with a `syncLimit` above this.
+pub(crate) const USUAL_SYNC_LIMIT_MAX: u32 = 10;
+const UNUSUAL_SYNC_LIMITS: [u32; 8] = [2, 2, 15, 30, 100, 500, 2000, 2000];
+
 /// Everything that determines a run, apart from the seed's random streams.
 #[derive(Clone, PartialEq, Debug)]
 pub struct RunOptions {
@@ -166,6 +170,10 @@ impl RunOptions {
         if Random::new(seed, "long syncLimit").chance(15) {
             (options.init_limit, options.sync_limit) = (10, 10);
         }
+        let r = &mut Random::new(seed, "unusual syncLimit");
+        if r.chance(35) {
+            options.sync_limit = *r.pick(&UNUSUAL_SYNC_LIMITS);
+        }
         // Drawn in ticks.
         options.session_timeout_ms *= options.tick_ms;
         let r = &mut Random::new(seed, "begins");
@@ -254,6 +262,16 @@ impl RunOptions {
         self
     }
 
+    /// Whether `syncLimit` is too long to wait for.
+    pub(crate) fn has_long_sync_limit(&self) -> bool {
+        self.sync_limit > USUAL_SYNC_LIMIT_MAX
+    }
+
+    /// `syncLimit` in microseconds, as far as faults and waits scale with it.
+    pub(crate) fn capped_sync_us(&self) -> u64 {
+        self.tick_ms * 1000 * u64::from(self.sync_limit.min(USUAL_SYNC_LIMIT_MAX))
+    }
+
     /// The last counter of an epoch, if epochs are shortened.
     pub fn counter_max(&self) -> Option<u32> {
         self.counter_max.filter(|_| self.servers() > 1)
@@ -312,7 +330,7 @@ impl RunOptions {
     /// How long healed servers may take to serve everybody again, in simulated milliseconds: two elections with their
     /// greatest back-off, a synchronisation, and a client that tries every server.
     pub fn recovery_ms_max(&self) -> u64 {
-        let sync = self.tick_ms * u64::from(self.init_limit + self.sync_limit);
+        let sync = self.tick_ms * u64::from(self.init_limit) + self.capped_sync_us() / 1000;
         30_000 + 2 * sync + 2 * self.session_timeout_ms
     }
 }

@@ -1,6 +1,7 @@
 //! LocalSession: a local session is served only by the server that opened it, and lasts for its timeout, no more or less.
 
 use super::Checks;
+use crate::swarm::USUAL_SYNC_LIMIT_MAX;
 use oxkeeper_replica::CloseReason;
 use oxkeeper_types::{ConnId, Millis, SessionId};
 use std::collections::{BTreeMap, BTreeSet};
@@ -55,7 +56,7 @@ impl Checks {
 
     /// The server has processed a tick.
     pub(super) fn check_local_expiry(&mut self, h: usize) {
-        let slack = Millis(self.tick.0 * (2 * self.sync_limit + 10));
+        let slack = Millis(self.tick.0 * (2 * self.sync_limit.min(USUAL_SYNC_LIMIT_MAX.into()) + 10));
         let mut sessions = self.session_views[h].local.values().copied().filter(|(session, _)| self.is_local(*session));
         if let Some((session, _)) = sessions.find(|(session, timeout)| self.silence(h, *session) > *timeout + slack) {
             self.fail("LocalSession", format!("server {} does not expire the silent session {session}", h + 1));

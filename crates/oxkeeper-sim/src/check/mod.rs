@@ -2,7 +2,7 @@
 //!
 //! Every rule refers to one sequence: the transactions that serving servers have applied ([`Checks::commit`]), which the model applies too.
 //! Protocol rules are in `zab` and `learner_order`, client rules in `client`, `connection` and `watch`, and the others in `hold`,
-//! `lock`, `session`, `told` and `final_state`.
+//! `lease`, `lock`, `session`, `told` and `final_state`.
 
 mod arrival;
 mod client;
@@ -11,6 +11,7 @@ mod final_state;
 mod foreign;
 mod hold;
 mod learner_order;
+mod lease;
 mod local;
 mod lock;
 mod majority;
@@ -22,6 +23,7 @@ mod zab;
 
 pub(crate) use connection::Connection;
 pub use learner_order::LearnerRequest;
+pub(crate) use lease::LeaseObservation;
 pub use lock::{Holder, LOCK_DIR, STORE};
 pub use session::SessionActivity;
 pub(crate) use told::Contact;
@@ -32,6 +34,7 @@ use crate::model::Model;
 use crate::swarm::RunOptions;
 use bytes::Bytes;
 use oxkeeper_proto::txn::TxnEntry;
+use oxkeeper_types::ensemble::Ensemble;
 use oxkeeper_types::{Epoch, Millis, SessionId, Zxid};
 use oxkeeper_zab::LinkId;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -138,8 +141,8 @@ pub struct Checks {
     conditions: told::Conditions,
     /// By server, on its current link.
     last_acks: BTreeMap<usize, Zxid>,
-    /// When a fault last could keep a leader from hearing a learner, in simulated microseconds.
-    pub(crate) troubled_at: u64,
+    /// `None` disables ExpiryWithoutQuorum.
+    fixed_membership: Option<Ensemble>,
     pub counts: Counts,
     /// Further counts, by their names in [`crate::coverage`]. [`Counts`] is released and cannot grow.
     pub(crate) named_counts: BTreeMap<&'static str, u64>,
@@ -269,7 +272,7 @@ impl Checks {
             unchecked_expiries: Vec::new(),
             conditions: told::Conditions::default(),
             last_acks: BTreeMap::new(),
-            troubled_at: 0,
+            fixed_membership: lease::fixed_membership(options),
             counts: Counts::default(),
             named_counts: BTreeMap::new(),
         }

@@ -1,8 +1,8 @@
 //! SessionExpiry: sessions expire neither early nor much too late. There is one rule for each point of view.
 //!
 //! 1. A *leader or standalone server* expires a session after a timeout without activity, by its own clock and counted from when it began
-//!    to track sessions. It may be late by tick rounding and queueing. After a fault, it may also wait for the leases of the servers
-//!    that it cannot hear, and then for a full timeout. A learner that loses its link again and again delays an expiry only once.
+//!    to track sessions. While it has a quorum, it may be late only by tick rounding, or by the lease of a learner that has stopped
+//!    reporting. Neither depends on `syncLimit`.
 //! 2. A *learner* reports every active session in its next PING response. This also holds in every run.
 //! 3. A *client* that got a response keeps its session for the timeout after it sent the request, less the activity that a partitioned
 //!    learner can fail to report. This depends on real time, and is checked only if [`crate::fault::times_are_kept`].
@@ -72,9 +72,7 @@ pub(super) struct SessionView {
     /// Since when it has tracked expiry, if it does.
     pub(super) tracking_since: Option<Millis>,
     heard: BTreeMap<SessionId, LastActivity>,
-    /// The last fault, and the last role change of another server, while it has tracked expiry.
-    troubled_at: Option<Millis>,
-    learner_changed_at: Option<Millis>,
+    pub(super) leases: super::lease::LeaseView,
     /// Sessions whose close it has proposed.
     closing: BTreeSet<SessionId>,
     /// The current step is a tick.
@@ -85,6 +83,13 @@ pub(super) struct SessionView {
     /// On a learner: each session's first activity that it has not reported to the leader.
     pub(super) unreported: BTreeMap<SessionId, Millis>,
     pub(super) local: super::local::LocalConnections,
+}
+
+impl SessionView {
+    pub(super) fn allow_renewal(&mut self, session: SessionId, at: Millis) {
+        let heard = self.heard.entry(session).or_default();
+        heard.possible = heard.possible.max(Some(at));
+    }
 }
 
 impl Checks {
@@ -104,22 +109,17 @@ impl Checks {
             SessionView { tracking_since: keeps.then_some(now), local, heard, served, ..SessionView::default() };
     }
 
-    /// How long a leader may wait for a lease to end: `syncLimit` and a tick with a margin for drift, for a master and its observer.
-    pub(crate) fn lease_wait(&self) -> Millis {
-        Millis(if self.is_ensemble { 2 * self.tick.0 * (self.sync_limit + 1) * 17 / 16 } else { 0 })
-    }
-
-    /// A fault may keep a leader from hearing a learner.
-    pub(crate) fn on_trouble(&mut self) {
-        self.troubled_at = self.now;
-        for h in 0..if self.is_ensemble { self.clocks.len() } else { 0 } {
-            self.session_views[h].troubled_at = Some(self.millis(h));
+    /// A session is alive until its transactions are applied, because a handshake may wait for them.
+    pub(crate) fn allow_renewals_by_txns(&mut self, h: usize, after: Zxid, through: Zxid) {
+        if self.session_views[h].tracking_since.is_none() || through <= after {
+            return;
         }
-    }
 
-    pub(super) fn on_learner_change(&mut self) {
-        for h in 0..self.clocks.len() {
-            self.session_views[h].learner_changed_at = Some(self.millis(h));
+        let now = self.millis(h);
+        for (_, broadcast) in self.broadcast.range(Zxid(after.0 + 1)..=through) {
+            if let Some(id) = broadcast.txn.first_chunk().filter(|_| broadcast.by == h) {
+                self.session_views[h].allow_renewal(SessionId(i64::from_be_bytes(*id)), now);
+            }
         }
     }
 
@@ -226,12 +226,13 @@ impl Checks {
 
     fn on_expired(&mut self, h: usize, session: SessionId, now: Millis) {
         let view = &self.session_views[h];
-        let (Some(timeout), Some(since)) = (self.model.sessions.get(&session), view.tracking_since) else {
+        let (Some(&timeout), Some(since)) = (self.model.sessions.get(&session), view.tracking_since) else {
             return;
         };
         let heard = view.heard.get(&session).and_then(|heard| heard.certain).map_or(since, |heard| heard.max(since));
         self.counts.expiries += 1;
-        if now - heard < *timeout {
+        self.check_expiry_quorum(h, session, heard + timeout);
+        if now - heard < timeout {
             let text = format!(
                 "server {} ends session {session} {} ms after its last activity, by its own clock; the timeout is {} ms",
                 h + 1,
@@ -242,7 +243,7 @@ impl Checks {
         }
     }
 
-    /// Runs after each step. At most once per tick, checks that overdue sessions have been closed.
+    /// Runs after each step. At most twice per tick, checks that overdue sessions have been closed.
     pub fn check_session_expiry(&mut self, h: usize, running: &Running) {
         if !std::mem::take(&mut self.session_views[h].has_ticked) {
             return;
@@ -252,33 +253,25 @@ impl Checks {
         let (now, tick) = (self.millis(h), self.tick);
         // A deposed leader does not know its successor's sessions.
         let leads = !self.is_ensemble || self.last_leader() == Some(h);
-        let lease_wait = self.lease_wait();
+        let grace = self.grace();
+        let view = &self.session_views[h];
+        // After an outage, the leader waits for the other learners' reports.
+        let may_expire = leads && view.leases.blocked_at.is_none_or(|at| now > at + grace + grace);
+        let Some(since) = view.tracking_since.filter(|_| may_expire && now >= view.next_check_at) else { return };
+
+        self.allow_renewals_by_txns(h, running.applied.0, Zxid(i64::MAX));
         let view = &mut self.session_views[h];
-        let Some(since) = view.tracking_since.filter(|_| leads && now >= view.next_check_at) else { return };
-        let calm_from = view.troubled_at.map_or(since, |at| at.max(since)) + lease_wait;
-        view.next_check_at = now + tick;
-        // A resumed connection waits for its session's uncommitted transactions, and keeps the session alive meanwhile.
-        for (_, uncommitted) in self.broadcast.range(Zxid(self.model.last.0 + 1)..).filter(|(_, txn)| txn.by == h) {
-            let session = uncommitted.txn.first_chunk().map(|id| SessionId(i64::from_be_bytes(*id)));
-            session
-                .and_then(|session| view.heard.get_mut(&session))
-                .into_iter()
-                .for_each(|heard| heard.possible = Some(now));
-        }
-        // Deadlines are rounded to ticks, and checks are a tick apart. A request can also be queued for as long as a leader waits for its
-        // followers.
-        let slack = Millis(tick.0 * (self.sync_limit + 4) + 2 * TOUCH_DELAY_MS_MAX);
+        view.next_check_at = now + grace;
+
+        let slack = Millis(2 * TOUCH_DELAY_MS_MAX);
         let mut overdue = None;
         let applied =
             |session: &SessionId| self.created.get(session).is_some_and(|(_, zxid)| *zxid <= running.applied.0);
         for (session, timeout) in self.model.sessions.iter().filter(|(session, _)| applied(session)) {
             let (session, timeout) = (*session, *timeout);
             let heard = *view.heard.entry(session).or_default().possible.get_or_insert(now);
-            let mut from = heard.max(calm_from);
-            if view.learner_changed_at.is_some_and(|at| at + lease_wait > from) {
-                from = from + timeout + lease_wait;
-            }
-            if now > from + timeout + slack && !view.closing.contains(&session) {
+            let is_due = now > heard.max(since) + timeout + tick + slack && !view.closing.contains(&session);
+            if is_due && view.leases.held_until(session, timeout, grace).is_none_or(|until| now > until + slack) {
                 overdue = overdue.max(Some((session, now - heard.max(since), timeout)));
             }
         }
@@ -321,6 +314,8 @@ impl Checks {
     /// fails to report while it serves without its leader.
     pub fn session_is_alive(&mut self, session: SessionId, timeout_ms: i32, asked_at: u64) {
         if let Some(slack) = self.expiry_slack_us {
+            let lease_us = (timeout_ms as u64 / 6 + 2 * TOUCH_DELAY_MS_MAX as u64) * 1000;
+            let slack = if self.is_mixed || self.has_strangers { slack } else { slack.min(lease_us) };
             let until = (asked_at + timeout_ms as u64 * 10 * self.expiry_percent).saturating_sub(slack);
             match self.alive.get_mut(&session) {
                 Some(known) => *known = known.map(|known| until.max(known)),

@@ -10,7 +10,7 @@ use std::collections::VecDeque;
 /// The largest ratio of two clock rates, in percent.
 const RATE_RATIO_MAX: i64 = 106;
 /// Data must reach the client within this fraction of its timeout after the last answered request reached the server.
-const DELAY_DIVISOR: u64 = 5;
+const DELAY_DIVISOR: u64 = 9;
 
 /// What one client has heard from its servers. Times are simulated microseconds.
 #[derive(Default)]
@@ -90,7 +90,7 @@ impl Checks {
 
     /// Whether members and clocks have met the conditions for as long as a lease and a session can last.
     pub(crate) fn is_guaranteed(&self, timeout_us: u64, client: &Clock) -> bool {
-        let since = self.now.saturating_sub(timeout_us + self.lease_wait().0 as u64 * 1000);
+        let since = self.now.saturating_sub(timeout_us * 4 / 3 + self.tick.0 as u64 * 2000);
         let former = self.conditions.rates.iter().filter(|(until, _)| *until >= since).map(|(_, rate)| *rate);
         let rates = self.clocks.iter().chain([client]).map(Clock::rate_ppm).chain(former);
         let (slowest, fastest) = rates.fold((i64::MAX, 0), |(min, max), rate| (rate.min(min), rate.max(max)));
@@ -121,10 +121,10 @@ mod tests {
     fn late_data_excuses_only_a_client_that_it_has_kept_connected() {
         let mut contact = Contact::default();
         exchange(&mut contact, 0, 700);
-        assert!(contact.is_timely(1039) && !contact.is_timely(1040) && contact.is_connected(1499));
-        exchange(&mut contact, 1000, 1000);
-        assert!(!contact.is_excused(1000));
-        exchange(&mut contact, 1000, 1700);
+        assert!(contact.is_timely(932) && !contact.is_timely(933) && contact.is_connected(1499));
+        exchange(&mut contact, 900, 900);
+        assert!(!contact.is_excused(900));
+        exchange(&mut contact, 900, 1600);
         exchange(&mut contact, 2200, 2200);
         assert!(contact.is_excused(2200) && !contact.is_excused(2200 + TIMEOUT));
     }

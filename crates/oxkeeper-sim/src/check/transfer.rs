@@ -25,6 +25,10 @@ impl Checks {
         self.counts.transfers_aborted += u64::from(event == TransferEvent::Disconnected);
     }
 
+    pub(super) fn is_transferring(&self, h: usize) -> bool {
+        self.transfers.paused.contains(&h)
+    }
+
     pub fn check_not_paused(&mut self, h: usize) {
         if self.transfers.paused.contains(&h) {
             self.fail("TransferBounded", format!("server {} still holds writes at the end of the run", h + 1));

@@ -181,7 +181,6 @@ impl Checks {
     pub fn on_role(&mut self, h: usize, running: &Running, role: RoleChange) {
         self.note_elected(h, role);
         self.track_leader(h, running, role);
-        self.on_learner_change();
         self.set_tracks_sessions(h, matches!(role, RoleChange::Leading { .. }));
         let RoleChange::Leading { epoch } = role else { return };
         self.record_durable(h, running.durable);

@@ -1,6 +1,8 @@
 //! Drills: one fault in a converged, healthy ensemble, where the outcome is known exactly. The other rules allow a server to close a
 //! connection at any time, and to keep a session for as long as faults go on.
 
+mod leases;
+
 use super::Target;
 use crate::foreign::plan::Others;
 use crate::members::Members;
@@ -22,6 +24,8 @@ const FAILOVER_US: u64 = 2_500_000;
 const KILL_SESSION_MS_MIN: u64 = 2000;
 /// An election takes longer if the leader is silent, and an observer first waits for its master.
 const SESSION_MS_MIN: u64 = 4000;
+/// Shorter sessions can time out from the usual jitter of disks and networks.
+const LEASE_SESSION_MS_MIN: u64 = 1500;
 /// What must remain of `syncLimit` and of a client's patience when learners suspect a silent leader: a second probe and an election.
 const SILENT_FAILOVER_US: u64 = 1_500_000;
 /// The longest time for which one learner hears the leader after the others.
@@ -54,6 +58,14 @@ enum Drill {
     NewAddress,
     /// KeepsSessions: a client that pings keeps its session while it is sent more than it can read.
     SlowReader,
+    /// KeepsSessions: the client of a follower that is cut off from its peers moves in time.
+    FollowerIsolated,
+    /// Undisturbed: the quorum links lag.
+    Congestion,
+    /// Undisturbed: all disks stall.
+    SlowDisks,
+    /// Undisturbed: a follower is cut off from its peers for almost half a session timeout.
+    Outage,
 }
 
 fn sync_us(options: &RunOptions) -> u64 {
@@ -67,7 +79,8 @@ fn patience_us(options: &RunOptions) -> u64 {
 
 /// When learners probe the voters about a silent leader.
 fn suspicion_us(options: &RunOptions) -> u64 {
-    (sync_us(options) / 4).max(options.tick_ms * 1250).max(1_000_000)
+    let by_sync_limit = (sync_us(options) / 4).max(options.tick_ms * 1250).max(1_000_000);
+    by_sync_limit.min((options.session_timeout_ms * 1000 / 3).max(2_500_000))
 }
 
 /// A hold ends `syncLimit` after the last lease grant, which can be half a tick older than the leader's last packet. See
@@ -92,6 +105,14 @@ impl Drill {
                 holds && sends_diffs && has_time && timeout_ms >= SESSION_MS_MIN
             }
             Drill::DeadClient => holds,
+            Drill::Congestion | Drill::SlowDisks => {
+                is_stable && timeout_ms >= LEASE_SESSION_MS_MIN && leases::stall_us(options) > 0
+            }
+            Drill::Outage => is_stable && !options.observer_masters && leases::outage_us(options) > 0,
+            Drill::FollowerIsolated => {
+                let others_serve = options.knobs.leader_serves && !options.observer_masters;
+                is_stable && others_serve && timeout_ms >= LEASE_SESSION_MS_MIN
+            }
             Drill::FollowerRefused => holds && timeout_ms >= SESSION_MS_MIN,
             Drill::NewAddress | Drill::Partition => is_stable,
             Drill::SlowReader => options.counter_max().is_none(),
@@ -103,6 +124,7 @@ impl Drill {
         Some(match mutant {
             Mutant::LateProbeDropped | Mutant::ObserverDialHangs => Drill::LeaderVanishes,
             Mutant::LeaderOutlastsLease | Mutant::LearnerWithoutLease => Drill::Partition,
+            Mutant::LeaseBehindBacklog => Drill::Congestion,
             Mutant::SlowReaderUnheard => Drill::SlowReader,
             Mutant::ClaimRenews => Drill::DeadClient,
             Mutant::DeadElectionLinkKept => Drill::NewAddress,
@@ -118,6 +140,7 @@ impl Drill {
         drills.extend([Drill::DeadClient, Drill::FollowerRefused, Drill::NewAddress].get(r.index(5)));
         drills.extend(r.chance(PARTITION_PERCENT).then_some(Drill::Partition));
         drills.extend(r.chance(SLOW_READER_PERCENT).then_some(Drill::SlowReader));
+        drills.push(*r.pick(&[Drill::FollowerIsolated, Drill::Congestion, Drill::SlowDisks, Drill::Outage]));
         if let Some(drill) = options.planted.and_then(Drill::of_mutant) {
             drills = vec![drill];
         }
@@ -155,9 +178,12 @@ impl World {
                 Drill::FollowerRefused => self.drill_refused_follower(),
                 Drill::NewAddress => self.drill_new_address(r),
                 Drill::SlowReader => self.drill_slow_reader(r),
+                Drill::FollowerIsolated => self.drill_isolated_follower(),
+                Drill::Congestion => self.drill_congestion(r),
+                Drill::SlowDisks => self.drill_slow_disks(r),
+                Drill::Outage => self.drill_outage(r),
             }
             self.net.restore(self.now);
-            self.check.on_trouble();
             let limit = self.now + self.options.recovery_ms_max() * 1000;
             while self.run_for(POLL_US) && !(self.all_serve() && self.all_are_connected()) && self.now < limit {}
         }
@@ -245,7 +271,6 @@ impl World {
 
     /// Returns when every learner has had time to notice. `servers` have clients.
     fn lose_leader(&mut self, r: &mut Random, drill: Drill, leader: usize, servers: &[usize]) {
-        self.check.on_trouble();
         if drill == Drill::LeaderKilled {
             return self.crash(leader, Crash::Killed);
         }
@@ -291,10 +316,10 @@ impl World {
             self.net.set_cut(server, other, directions[0]);
             self.net.set_cut(other, server, directions[1]);
             if is_staggered {
-                self.run_for(r.below(sync_us(&self.options) / 4));
+                self.run_for(r.below(self.options.capped_sync_us() / 4));
             }
         }
-        let limit = self.now + 2 * timeout_us + self.check.lease_wait().0 as u64 * 1000 + FAILOVER_US;
+        let limit = self.now + 2 * timeout_us + self.options.capped_sync_us() + FAILOVER_US;
         let is_open = |world: &World| sessions.iter().any(|session| world.check.model.sessions.contains_key(session));
         while is_open(self) && self.now < limit && self.run_for(POLL_US) {}
     }
@@ -306,7 +331,7 @@ impl World {
         };
         let (session, timeout_us) = (self.clients[c].session.id(), self.options.session_timeout_ms * 1000);
         let (leaders, died_at) = (self.check.counts.leaders, self.now);
-        let limit = died_at + 2 * timeout_us + self.check.lease_wait().0 as u64 * 1000 + 4000 * self.options.tick_ms;
+        let limit = died_at + timeout_us * 7 / 6 + 2000 * self.options.tick_ms + POLL_US;
         self.client_vanishes(c, false);
         while self.run_for(timeout_us * 2 / 5) && !self.check.has_expired(session) && self.now < limit {
             self.reset_link_to_leader(server);
@@ -329,11 +354,12 @@ impl World {
 
     fn drill_new_address(&mut self, r: &mut Random) {
         let h = r.index(self.hosts.len());
-        self.check.on_trouble();
         self.change_address(h);
         let limit = self.now + self.options.recovery_ms_max() * 1000;
         // Every link has timed out by then.
-        self.run_for(sync_us(&self.options) + 2000 * self.options.tick_ms);
+        self.run_for(self.options.capped_sync_us());
+        self.skip_link_timeouts();
+        self.run_for(2000 * self.options.tick_ms);
         while !self.all_serve() && self.now < limit && self.run_for(POLL_US) {}
         if !self.all_serve() {
             self.check.fail("Liveness", format!("not all servers serve after server {} got a new address", h + 1));

@@ -141,7 +141,7 @@ impl World {
         if self.options.left_dead() == LeftDead::Nobody {
             return true;
         }
-        if !self.check_dead_links_closed() {
+        if !self.options.has_long_sync_limit() && !self.check_dead_links_closed() {
             return false;
         }
         (0..self.hosts.len()).for_each(|h| self.revive(h));

@@ -259,7 +259,6 @@ impl World {
     pub(crate) fn inject(&mut self, n: usize) {
         let fault = self.faults[n].1.clone();
         self.trace.note(self.now, Actor::World, "fault", &[n as i64], || format!("{n} {fault:?}"));
-        self.check.on_trouble();
         let nodes = self.hosts.len() + self.clients.len();
         match fault {
             Fault::Kill { target, restart_us } => self.stop(target, Crash::Killed, restart_us),
@@ -432,9 +431,6 @@ impl World {
 
     pub(crate) fn undo(&mut self, undo: Undo) {
         self.trace.note(self.now, Actor::World, "undo", &[], || format!("{undo:?}"));
-        if !matches!(undo, Undo::Transport(_) | Undo::Client(_)) {
-            self.check.on_trouble();
-        }
         match undo {
             Undo::Network => {
                 self.net.heal(self.now);
@@ -485,6 +481,7 @@ impl World {
         self.leave_dead();
         self.alone = None;
         self.net.restore(self.now);
+        self.skip_link_timeouts();
         for h in 0..self.hosts.len() {
             self.undo(Undo::ClockRate(h));
             self.undo(Undo::DiskSlow(h));

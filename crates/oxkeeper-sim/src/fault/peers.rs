@@ -120,7 +120,7 @@ impl World {
                 self.alone = Some(other);
                 self.cut_alone();
                 // Until the leader knows that it has lost its quorum.
-                let us = (u64::from(self.options.sync_limit) + 3) * self.options.tick_ms * 1000;
+                let us = self.options.capped_sync_us() + 3 * self.options.tick_ms * 1000;
                 self.after(us, Event::Undo(Undo::Widow(SnapshotAbort::Courting { learner, leader })));
             }
             SnapshotAbort::Courting { learner, leader } => {

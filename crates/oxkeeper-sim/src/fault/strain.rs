@@ -190,7 +190,7 @@ impl World {
         self.cut_where(us, |a, b| sides[a] != sides[b]);
         // The followers time out at once and the leader late, so two leaders coexist for a while.
         if r.chance(60) {
-            let ms = (self.options.tick_ms * u64::from(self.options.sync_limit)) as i64;
+            let ms = (self.options.capped_sync_us() / 1000) as i64;
             for h in (0..self.hosts.len()).filter(|h| !sides[*h]) {
                 self.clocks_leap(h, ms);
             }

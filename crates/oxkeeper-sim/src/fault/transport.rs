@@ -54,7 +54,7 @@ pub(super) fn plan(options: &RunOptions) -> Vec<(u64, Fault)> {
 
 fn draw(r: &mut Random, options: &RunOptions) -> Option<Transport> {
     let (seed, others) = (r.draw(), Others::of(options));
-    let sync_us = options.tick_ms * 1000 * u64::from(options.sync_limit);
+    let sync_us = options.capped_sync_us();
     let us = r.between(sync_us / 2, 2 * sync_us + options.session_timeout_ms * 1500);
     let is_ensemble = options.servers() > 1;
     Some(match r.below(13) {
@@ -121,7 +121,14 @@ impl World {
         }
     }
 
-    fn connections(&self, is_chosen: impl Fn(Kind, [usize; 2]) -> bool) -> Vec<ConnKey> {
+    /// As in ZooKeeper, only `syncLimit` ends a dead connection between live servers.
+    pub(super) fn skip_link_timeouts(&mut self) {
+        if self.options.has_long_sync_limit() {
+            self.net.reset_dead_links(self.now);
+        }
+    }
+
+    pub(super) fn connections(&self, is_chosen: impl Fn(Kind, [usize; 2]) -> bool) -> Vec<ConnKey> {
         let mut keys = self.net.keys();
         keys.retain(|key| self.net.conn(*key).is_some_and(|conn| is_chosen(conn.kind, conn.ends)));
         keys

@@ -3,6 +3,7 @@
 use super::sockets::Sockets;
 use super::stack::ThreadStack;
 use super::watched::Observation;
+use crate::check::LeaseObservation;
 use crate::clock::Clock;
 use crate::network::{ConnKey, Side};
 use crate::random::Random;
@@ -101,6 +102,8 @@ pub struct Kernel {
     pub(super) sockets: Sockets,
     pub orders: Vec<Order>,
     pub seen: Vec<(usize, Observation)>,
+    /// [`Observation`] is released and cannot grow.
+    pub(crate) seen_leases: Vec<(usize, LeaseObservation)>,
     /// Reused buffers: a run passes millions of orders.
     pub spare: Left,
     /// How often each point was passed, by the address of its name, which is quick to compare.

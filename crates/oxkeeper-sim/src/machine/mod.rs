@@ -7,6 +7,8 @@
 mod disk;
 mod fault_injector;
 mod kernel;
+mod lease_mutants;
+mod lease_tap;
 mod log;
 mod simulation;
 mod sockets;

@@ -1,4 +1,4 @@
-//! The built-in mutants of leases, holds and session order. Most need to remember something between steps.
+//! The built-in mutants of holds and session order. Most need to remember something between steps.
 
 use super::kernel::with;
 use crate::mutants::Mutant;
@@ -13,8 +13,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// The type of the failover message that lists pairs of session and timeout.
 const CLAIM: Xid = Xid(11);
-/// The capability bit of leases in a learner's protocol version.
-const LEASES: i32 = 0x40;
 /// The longest hold, in simulated microseconds.
 const HOLD_US_MAX: u64 = 2_000_000;
 
@@ -88,13 +86,6 @@ impl TimingMutants {
                 let has_observed = matches!(self.served_as.take(), Some(RoleChange::Observing { .. }));
                 return !(bug == Mutant::ObserverDialHangs && has_observed);
             }
-            PeerOutput::Send { packet, .. } if bug == Mutant::LearnerWithoutLease => match packet {
-                Packet::FollowerInfo { info, .. } | Packet::ObserverInfo { info, .. } => {
-                    info.protocol_version &= !LEASES
-                }
-                Packet::LeaderInfo { protocol_version, .. } => *protocol_version &= !LEASES,
-                _ => {}
-            },
             _ => {}
         }
         true

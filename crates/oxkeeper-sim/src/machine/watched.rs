@@ -3,6 +3,8 @@
 use super::disk::pass_point;
 use super::fault_injector::FaultInjector;
 use super::kernel::with;
+use super::lease_mutants::LeaseMutants;
+use super::lease_tap::LeaseTap;
 use crate::check::{LearnerRequest, SessionActivity};
 use crate::fault::memory::Budget;
 use crate::old_learner::{OldLearner, Sent};
@@ -80,6 +82,8 @@ pub struct Watched {
     old_learner: Option<(LinkId, OldLearner)>,
     old_learners: bool,
     fault_injector: FaultInjector,
+    lease_tap: LeaseTap,
+    lease_mutants: Option<LeaseMutants>,
     budget: Option<Budget>,
     /// The sessions of the inputs that the replica holds.
     held_sessions: Vec<SessionId>,
@@ -114,6 +118,8 @@ impl Watched {
             old_learner: None,
             old_learners: options.old_learners,
             fault_injector: FaultInjector::new(options.planted),
+            lease_tap: LeaseTap::new(machine),
+            lease_mutants: options.planted.map(LeaseMutants::new),
             budget: Budget::of(options, machine),
             held_sessions: Vec::new(),
         }
@@ -197,6 +203,28 @@ impl Watched {
             }
             count if count > held => self.held_sessions.extend(session),
             _ => {}
+        }
+    }
+
+    fn dispatch(&mut self, state: &State, now: Now, event: Event, effects: &mut Effects) {
+        if let Event::Input(input) = event {
+            return self.step(state, now, input, effects);
+        }
+        // This one comes in every round and rarely has an effect.
+        let is_routine = matches!(event, Event::DiskRoom(_));
+        if is_routine {
+            with(|kernel| kernel.core_rounds[self.machine] += 1);
+        }
+        let from = lengths(&effects.io);
+        if let Some(budget) =
+            self.budget.as_mut().and_then(|budget| budget.advance(with(|kernel| kernel.now), &state.tree))
+        {
+            self.replica.handle(state, now, Event::MemoryBudget(budget), effects);
+        }
+        self.replica.handle(state, now, event, effects);
+        if !is_routine || effects.io.peers.len() > from[1] {
+            self.pass_old_learner(&mut effects.io, from[1]);
+            self.report_outputs(&mut effects.io, from);
         }
     }
 
@@ -313,25 +341,20 @@ fn lengths(out: &Outputs) -> [usize; 3] {
 }
 
 impl CoreReplica for Watched {
-    fn handle(&mut self, state: &State, now: Now, event: Event, effects: &mut Effects) {
-        if let Event::Input(input) = event {
-            return self.step(state, now, input, effects);
+    fn handle(&mut self, state: &State, now: Now, mut event: Event, effects: &mut Effects) {
+        self.lease_tap.on_event(now.monotonic, &event);
+        if let Some(mutants) = &mut self.lease_mutants {
+            mutants.alter_event(&mut event);
+            if let Some(forged) = mutants.forge(state, now.monotonic, &event) {
+                self.replica.handle(state, now, forged, effects);
+            }
         }
-        // This one comes in every round and rarely has an effect.
-        let is_routine = matches!(event, Event::DiskRoom(_));
-        if is_routine {
-            with(|kernel| kernel.core_rounds[self.machine] += 1);
-        }
-        let from = lengths(&effects.io);
-        if let Some(budget) =
-            self.budget.as_mut().and_then(|budget| budget.advance(with(|kernel| kernel.now), &state.tree))
-        {
-            self.replica.handle(state, now, Event::MemoryBudget(budget), effects);
-        }
-        self.replica.handle(state, now, event, effects);
-        if !is_routine || effects.io.peers.len() > from[1] {
-            self.pass_old_learner(&mut effects.io, from[1]);
-            self.report_outputs(&mut effects.io, from);
+
+        self.dispatch(state, now, event, effects);
+
+        self.lease_tap.on_failover_events(&effects.signals.failover_events);
+        if let Some(mutants) = &mut self.lease_mutants {
+            mutants.alter_effects(now.monotonic, self.replica.report().mode, effects);
         }
     }
     fn apply(&mut self, state: &mut State, watches: &mut WatchTable, now: Now, effects: &mut Effects) {

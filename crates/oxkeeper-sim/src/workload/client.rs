@@ -60,7 +60,7 @@ pub struct Client {
     pub(super) clock: Clock,
     pub(crate) contact: Contact,
     /// It reconnects at once when this connection ends.
-    pub(super) hasty: bool,
+    pub(crate) hasty: bool,
     /// Sessions that ended, or were left to expire, and must be gone in the end.
     pub abandoned: Vec<SessionId>,
     random: Random,

@@ -1,0 +1,122 @@
+//! The drills of lease rules 3 to 5 in `docs/ZAB.md`: what live clients must not notice.
+
+use super::{POLL_US, sync_us};
+use crate::network::Kind;
+use crate::random::Random;
+use crate::swarm::RunOptions;
+use crate::world::World;
+use std::sync::atomic::Ordering::Relaxed;
+
+/// The time in which a lease connection is redialled after an outage.
+const REDIAL_US: u64 = 700_000;
+
+/// Long enough to end a lease, but short enough that ZooKeeper would keep its quorum links.
+pub(super) fn stall_us(options: &RunOptions) -> u64 {
+    let tick_us = options.tick_ms * 1000;
+    (sync_us(options) - 2 * tick_us).min(options.session_timeout_ms * 500 + 2 * tick_us)
+}
+
+/// TCP's backoff may block the quorum link for as long again, which must not reach `syncLimit`.
+pub(super) fn outage_us(options: &RunOptions) -> u64 {
+    let link_us = (sync_us(options) / 2).saturating_sub(options.tick_ms * 1000 + POLL_US);
+    (options.session_timeout_ms * 500).saturating_sub(REDIAL_US).min(link_us)
+}
+
+impl World {
+    /// Every quorum link delivers late, in one direction or both, as if behind a backlog.
+    pub(super) fn drill_congestion(&mut self, r: &mut Random) {
+        let us = stall_us(&self.options);
+        let sides = if r.chance(50) { 0..2 } else { 1..2 };
+
+        for key in self.connections(|kind, _| kind == Kind::Quorum) {
+            sides.clone().for_each(|side| self.net.stall(key, side, self.now + us));
+        }
+        self.expect_undisturbed("clients through congestion", |world| world.run_with_load(r, us));
+    }
+
+    pub(super) fn drill_slow_disks(&mut self, r: &mut Random) {
+        self.expect_undisturbed("clients through a disk stall", |world| {
+            world.hosts.iter().for_each(|host| host.pace.hangs.store(true, Relaxed));
+            world.run_with_load(r, stall_us(&world.options));
+            world.hosts.iter().for_each(|host| host.pace.hangs.store(false, Relaxed));
+        });
+    }
+
+    pub(super) fn drill_outage(&mut self, r: &mut Random) {
+        let Some((_, (_, server))) = self.clients_of_followers().first().copied() else { return };
+        let us = outage_us(&self.options);
+
+        self.expect_undisturbed("clients through an outage", |world| {
+            world.isolate_from_peers(server);
+            world.run_with_reads(r, us);
+            world.net.heal(world.now);
+            world.run_with_reads(r, us + REDIAL_US);
+        });
+    }
+
+    pub(super) fn drill_isolated_follower(&mut self) {
+        let Some((c, (_, server))) = self.clients_of_followers().first().copied() else { return };
+        let session = self.clients[c].session.id();
+
+        self.clients[c].hasty = true;
+        self.isolate_from_peers(server);
+        self.run_for(self.options.session_timeout_ms * 1200 + self.options.tick_ms * 2000);
+
+        self.check.count("clients of an isolated follower");
+        if self.check.has_expired(session) {
+            let text = format!("session {session} has expired, and only server {} was cut off", server + 1);
+            self.check.fail("KeepsSessions", text);
+        }
+    }
+
+    fn isolate_from_peers(&mut self, server: usize) {
+        for other in 0..self.hosts.len() {
+            self.net.set_cut(server, other, true);
+            self.net.set_cut(other, server, true);
+        }
+    }
+
+    /// The writes come last: as in ZooKeeper, they hold back the responses to pings. New sessions
+    /// give the links and disks work from the start.
+    fn run_with_load(&mut self, r: &mut Random, us: u64) {
+        let writing_us = us.min(self.options.session_timeout_ms * 100);
+
+        self.open_idle_sessions(r.draw(), 3);
+        self.run_with_reads(r, us - writing_us);
+
+        for (c, _) in self.connected_clients() {
+            self.submit_mixed_requests(c, r.draw(), r.between(1, 8));
+        }
+        self.run_for(writing_us);
+    }
+
+    /// The reads stand in for punctual pings, because a simulated client's timer is coarse.
+    fn run_with_reads(&mut self, r: &mut Random, us: u64) {
+        let until = self.now + us;
+
+        while self.now < until {
+            self.connected_clients().into_iter().for_each(|(c, _)| self.submit_read(c, r));
+            self.run_for((self.options.session_timeout_ms * 250).min(until - self.now));
+        }
+    }
+
+    /// Undisturbed: `fault` causes no election and closes no connection.
+    fn expect_undisturbed(&mut self, counter: &'static str, fault: impl FnOnce(&mut World)) {
+        let clients = self.connected_clients();
+        let leaders = self.check.counts.leaders;
+
+        fault(self);
+        self.run_for(2 * POLL_US);
+
+        if self.check.counts.leaders != leaders || !self.all_serve() {
+            self.check.fail("Undisturbed", format!("a server has left its role ({counter})"));
+        }
+        for (c, conn) in clients {
+            self.check.count(counter);
+            if self.clients[c].conn != Some(conn) {
+                let text = format!("client {} has lost its connection to server {} ({counter})", c + 1, conn.1 + 1);
+                self.check.fail("Undisturbed", text);
+            }
+        }
+    }
+}

@@ -1,0 +1,94 @@
+//! Extracts from a replica's inputs what the checkers need to know about leases.
+
+use super::kernel::with;
+use crate::check::LeaseObservation;
+use oxkeeper_proto::extension::capability::LEASES;
+use oxkeeper_proto::extension::lease::LeaseMessage;
+use oxkeeper_proto::extension::message::{Message, is_transfer_packet};
+use oxkeeper_proto::quorum::Packet;
+use oxkeeper_replica::lease_io::LeaseEvent;
+use oxkeeper_replica::{Event, FailoverEvent, Input};
+use oxkeeper_types::{Millis, ServerId};
+use oxkeeper_zab::{Input as ZabInput, LinkId};
+use std::collections::BTreeMap;
+
+#[derive(Clone, Copy)]
+struct Learner {
+    server: ServerId,
+    has_leases: bool,
+}
+
+pub(super) struct LeaseTap {
+    machine: usize,
+    learners: BTreeMap<LinkId, Learner>,
+}
+
+pub(super) fn lease_message(packet: &Packet) -> Option<LeaseMessage> {
+    let Packet::Request { request, .. } = packet else { return None };
+
+    match is_transfer_packet(packet).then(|| Message::decode(request))?? {
+        Message::Lease(message) => Some(message),
+        _ => None,
+    }
+}
+
+impl LeaseTap {
+    pub fn new(machine: usize) -> LeaseTap {
+        LeaseTap { machine, learners: BTreeMap::new() }
+    }
+
+    pub fn on_event(&mut self, now: Millis, event: &Event) {
+        match event {
+            Event::Input(Input::Peer(ZabInput::Packet { link, packet })) => self.on_packet(now, *link, packet),
+            Event::Lease(LeaseEvent::Request { messages, .. }) => {
+                messages.iter().for_each(|message| self.on_message(now, message.clone()));
+            }
+            _ => {}
+        }
+    }
+
+    pub fn on_failover_events(&self, events: &[FailoverEvent]) {
+        if events.iter().any(|event| matches!(event, FailoverEvent::LeaseRenewed)) {
+            self.observe(LeaseObservation::QuorumReturned);
+        }
+    }
+
+    fn on_packet(&mut self, now: Millis, link: LinkId, packet: &Packet) {
+        if let Packet::FollowerInfo { info, .. } | Packet::ObserverInfo { info, .. } = packet
+            && let Some(server) = info.server
+        {
+            self.learners.insert(link, Learner { server, has_leases: LEASES.any_in(info.protocol_version) });
+        }
+
+        let Some(&Learner { server, has_leases }) = self.learners.get(&link) else { return };
+        self.observe(LeaseObservation::Heard(server));
+        if !has_leases && matches!(packet, Packet::Ping { .. }) {
+            self.observe(LeaseObservation::Followed { server, age: Millis(0) });
+        }
+
+        let Some(message) = lease_message(packet) else { return };
+        if let LeaseMessage::Report(report) = &message
+            && report.holder.server == server
+        {
+            self.observe(LeaseObservation::Followed { server, age: now - report.followed_at });
+        }
+        self.on_message(now, message);
+    }
+
+    fn on_message(&self, now: Millis, message: LeaseMessage) {
+        match message {
+            LeaseMessage::Activity { holder, sessions } => {
+                self.observe(LeaseObservation::Activity { holder, sessions })
+            }
+            LeaseMessage::Report(report) => {
+                self.observe(LeaseObservation::Heard(report.holder.server));
+                self.observe(LeaseObservation::Report { holder: report.holder, age: now - report.followed_at });
+            }
+            _ => {}
+        }
+    }
+
+    fn observe(&self, seen: LeaseObservation) {
+        with(|kernel| kernel.seen_leases.push((self.machine, seen)));
+    }
+}
