@@ -38,8 +38,22 @@ pub fn tail(own: &[Term], last: Zxid, leader: &[Term]) -> Tail {
             Tail::Unknown
         }
         Some(next) if standalone.is_none() && last.epoch() < next.epoch && next.kind != TermKind::Standalone => {
-            if next.kind == TermKind::Failover { Tail::Expendable } else { Tail::After(shared) }
+            if is_abandoned(&own[in_own + 1..], &leader[in_leader + 1..]) {
+                Tail::Expendable
+            } else {
+                Tail::After(shared)
+            }
         }
         _ => Tail::Conflicting(shared),
     }
+}
+
+/// Whether the terms that only the learner and only the leader have prove that the learner's tail was never committed.
+///
+/// A failover proves it only up to its own epoch: its candidate may have failed, and a later leader committed the tail.
+fn is_abandoned(own: &[Term], leader: &[Term]) -> bool {
+    let own_epoch = own.last().map(|term| term.epoch);
+    let Some(first_later) = leader.iter().position(|term| Some(term.epoch) > own_epoch) else { return false };
+
+    leader[..=first_later].iter().all(|next| next.kind == TermKind::Failover)
 }
