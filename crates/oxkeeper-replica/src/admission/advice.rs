@@ -1,6 +1,6 @@
 //! Tells the operator why a server has no leader, and which command would change that.
 
-use super::lineage::{Relation, ends_standalone, may_join, rank, relation};
+use super::lineage::{Relation, faces_standalone, may_join, rank, relation};
 use super::verdict::{Evidence, Servers, Verdict};
 use oxkeeper_types::history::MemberStatus;
 use oxkeeper_types::{ServerId, Zxid};
@@ -105,7 +105,8 @@ pub(super) fn advise(
         0 => "a server has run standalone".to_owned(),
         _ => format!("the data of {} was lost or replaced", list(&verdict.doubtful)),
     };
-    ((!verdict.doubtful.is_empty() || statuses.values().copied().any(ends_standalone)) && !absent.is_empty()).then(|| {
+    let any_standalone = statuses.values().any(|a| statuses.values().any(|b| faces_standalone(a, b)));
+    ((!verdict.doubtful.is_empty() || any_standalone) && !absent.is_empty()).then(|| {
         Advice::Waiting(format!(
             "{cause}, and {} may hold more than the others. Start or repair what is missing. If it is lost for good, \
              run {} on server {}",

@@ -38,7 +38,7 @@ struct Branch<'a> {
     shared: Zxid,
     /// One of the two has a term of its own. Otherwise one is a prefix of the other.
     has_parted: bool,
-    /// The other side has only run standalone since, which does not show that this side's tail was abandoned.
+    /// The other side has run standalone since, and this side's tail may still be committed. See [`faces_standalone`].
     faces_standalone: bool,
 }
 
@@ -48,7 +48,12 @@ impl<'a> Branch<'a> {
         let (terms, others) = (&member.terms[own + 1..], &other.terms[theirs + 1..]);
         let end = |terms: &[Term], last: Zxid| terms.first().map_or(last, |term| term.after.min(last));
         let shared = end(terms, member.last_logged).min(end(others, other.last_logged));
-        let faces_standalone = !others.is_empty() && others.iter().all(|term| term.kind == TermKind::Standalone);
+
+        let is_standalone = |term: &Term| term.kind == TermKind::Standalone;
+        let is_superseded = |term: &Term| terms.last().is_some_and(|own| own.epoch > term.epoch);
+        let faces_standalone =
+            others.iter().any(is_standalone) && others.iter().all(|term| is_standalone(term) || is_superseded(term));
+
         Some(Branch { member, terms, shared, has_parted: !terms.is_empty() || !others.is_empty(), faces_standalone })
     }
 
@@ -87,6 +92,13 @@ pub(super) fn rank(member: &MemberStatus) -> (Epoch, Zxid, bool) {
 /// Whether the member's last run was as a standalone server.
 pub(super) fn ends_standalone(member: &MemberStatus) -> bool {
     member.terms.last().is_some_and(|term| term.kind == TermKind::Standalone)
+}
+
+/// Whether `other` has run standalone, and nothing since shows that the tail of `member` was abandoned.
+///
+/// Only an election shows that, and only until `member` enters a later epoch, whose leader commits the tail.
+pub(super) fn faces_standalone(member: &MemberStatus, other: &MemberStatus) -> bool {
+    ends_standalone(other) || Branch::of(member, other).is_some_and(|branch| branch.faces_standalone)
 }
 
 /// How `a` relates to `b`. Swapping them swaps [`Relation::Ahead`] and [`Relation::Behind`].

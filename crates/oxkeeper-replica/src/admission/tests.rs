@@ -79,6 +79,25 @@ fn a_standalone_run_with_only_sessions_yields_to_the_tail_that_it_missed() {
 }
 
 #[test]
+fn an_election_after_a_standalone_run_counts_only_until_a_later_one() {
+    let alone = in_term(member(1, zxid(1, 9)), 1, zxid(1, 5), TermKind::Standalone);
+    let mut elected = in_term(alone, 3, zxid(1, 9), TermKind::Restart);
+    let with_tail = |epoch| in_term(member(2, zxid(1, 7)), epoch, zxid(1, 7), TermKind::Restart);
+
+    assert_eq!(judged(3, &[elected.clone(), with_tail(2)], &[]).0, [Candidate, Candidate]);
+    assert_eq!(judged(3, &[elected.clone(), with_tail(4)], &[]).0, [Abstainer, Abstainer]);
+    assert!(advice(&[elected.clone(), with_tail(4)], &[]).contains("run standalone, and server 3 may hold more"));
+
+    // The third voter shows that the tail was never committed.
+    let all = [elected.clone(), with_tail(4), member(3, zxid(1, 5))];
+    assert_eq!(judged(3, &all, &[]).0, [Candidate, Supporter, Supporter]);
+
+    // The standalone run has only sessions to lose.
+    elected.last_change = zxid(1, 4);
+    assert_eq!(judged(3, &[elected, with_tail(4)], &[]).0, [Supporter, Candidate]);
+}
+
+#[test]
 fn an_empty_learner_that_has_not_applied_its_log_has_not_forked() {
     let (mut leader, mut learner) =
         (member(1, zxid(1, 5)), MemberStatus::new(9, Position { zxid: Zxid::ZERO, digest: 1 }));

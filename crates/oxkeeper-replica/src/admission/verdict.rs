@@ -1,7 +1,7 @@
 //! The rule that decides which history wins: one function of the statuses of the voters that are present. Members with
 //! the same evidence therefore agree. `docs/ZAB.md` gives the argument.
 
-use super::lineage::{Relation, ends_standalone, leads, rank, relation, shared_until};
+use super::lineage::{Relation, ends_standalone, faces_standalone, leads, rank, relation, shared_until};
 use oxkeeper_types::history::MemberStatus;
 use oxkeeper_types::{Epoch, ServerId, Zxid};
 use oxkeeper_zab::Participation;
@@ -133,8 +133,8 @@ impl<'a> Comparison<'a> {
     fn new(evidence: &Evidence<'a>, doubtful: &Servers) -> Comparison<'a> {
         let Evidence { voters, is_quorum, statuses, .. } = evidence;
         // No quorum took part in a standalone run, so the tail that it overlaps may have been on any voter that is absent or replaced.
-        let any_standalone = statuses.values().copied().any(ends_standalone);
         let complete = |member: &MemberStatus| {
+            let any_standalone = statuses.values().any(|other| faces_standalone(member, other));
             let held = |id: &ServerId| {
                 let shown = statuses.get(id).and_then(|holder| shared_until(member, holder));
                 let may_hold = (shown.is_none() || doubtful.contains(id)) && any_standalone && !ends_standalone(member);
