@@ -3,6 +3,7 @@
 //! All are compiled as switches into one scratch copy of the sources ([`scratch`]), and an environment variable selects one ([`hunt`]).
 //! `cargo xtask tidy` checks that every pattern matches exactly once, so that no mutant is silently lost.
 
+mod admission;
 mod clients;
 mod failover;
 mod hunt;
@@ -44,6 +45,7 @@ fn all() -> impl Iterator<Item = &'static Mutant> {
         .chain(failover::MUTANTS)
         .chain(local_sessions::MUTANTS)
         .chain(operator::MUTANTS)
+        .chain(admission::MUTANTS)
         .chain(oracle::MUTANTS)
 }
 
@@ -80,6 +82,25 @@ const UNIT_TESTED: &[(&str, &[&str])] = &[
             "session-ids-again",
             "snapshot-named-for-commits",
             "transfer-holds-strangers",
+        ],
+    ),
+    (
+        "-p oxkeeper-replica --lib admission::model",
+        &[
+            "branches-never-fork",
+            "corrupt-voter-present",
+            "failed-election-ratifies",
+            "failed-failover-proves",
+            "forked-member-joins",
+            "longer-fork-wins",
+            "loss-not-reported",
+            "lost-history-claimed",
+            "lost-history-leads",
+            "missing-voter-ignored",
+            "other-history-gets-diff",
+            "replaced-volume-trusted",
+            "serving-leader-refused",
+            "tail-on-quorum-uncommitted",
         ],
     ),
     (

@@ -2,6 +2,8 @@
 //!
 //! Servers crash and start in any order. Each running server judges the statuses of all that run, and votes for the best
 //! candidate that its verdict allows. Synchronisation compares only zxids, as Zab does, so a wrong plan blends two logs.
+//!
+//! Longer than most: it is one test, whose properties are checked inside the steps that could break them.
 
 use super::joining::plan;
 use super::lineage::{Relation, relation};
@@ -10,8 +12,10 @@ use oxkeeper_types::history::tail::{Tail, tail};
 use oxkeeper_types::history::{HistoryId, Identity, MemberStatus, Position, Term, TermKind};
 use oxkeeper_types::{Epoch, ServerId, Zxid};
 use oxkeeper_zab::Participation::{Abstainer, Candidate};
+use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::hash::{BuildHasher, Hash};
+use std::rc::Rc;
 
 #[derive(Clone, Copy, Debug)]
 struct Bounds {
@@ -53,6 +57,7 @@ enum Operation {
     MoveWithoutHiddenFiles,
     CopyMember(usize),
     RollBack,
+    Corrupt,
     WriteStandalone,
     MountForeignVolume,
     CopyForeignFiles,
@@ -60,14 +65,14 @@ enum Operation {
 }
 
 use Operation::*;
-const OPERATIONS: [Operation; 7] =
-    [Wipe, MoveWithoutHiddenFiles, RollBack, WriteStandalone, MountForeignVolume, CopyForeignFiles, Keep];
+const OPERATIONS: [Operation; 8] =
+    [Wipe, MoveWithoutHiddenFiles, RollBack, Corrupt, WriteStandalone, MountForeignVolume, CopyForeignFiles, Keep];
 
 /// A set of writes, one bit each. Bit 0 is the initial write.
 type Writes = u16;
 const FOREIGN_WRITE: Writes = 1 << 15;
 
-#[derive(Clone, Default)]
+#[derive(Clone, Hash, Default)]
 struct Member {
     log: Vec<(Zxid, Writes)>,
     copies: Writes,
@@ -128,12 +133,31 @@ impl Member {
         self.process.is_some_and(|process| process.is_serving)
     }
 
+    /// Recovery can read none of its log.
+    fn is_corrupt(&self) -> bool {
+        self.is_rolled_back && self.log.is_empty()
+    }
+
+    /// The writes that were proposed by leaders of which `other` knows nothing.
+    fn writes_of_other_leaders(&self, other: &Member) -> Writes {
+        let is_other_epoch = |epoch| {
+            let mut elections = self.terms.iter().filter(|(.., kind)| *kind != TermKind::Standalone as u8);
+            elections.any(|term| term.0 == epoch && !other.terms.contains(term))
+        };
+        let entries = self.log.iter().filter(|(zxid, _)| is_other_epoch(zxid.epoch()));
+
+        entries.fold(0, |all, (_, write)| all | write)
+    }
+
     fn status(&self, mutant: Option<Mutant>) -> MemberStatus {
         let mut status =
             MemberStatus::new(self.directory, Position { zxid: self.last(), digest: self.writes() as u64 + 1 });
         let (process, origin) = (self.process.unwrap_or_default(), Position { zxid: Zxid::ZERO, digest: 1 });
-        status.identity =
-            self.cluster.map(|id| Identity { id: HistoryId::new(id), origin, confirmed: !self.is_rolled_back });
+        status.identity = self.cluster.map(|id| Identity {
+            id: HistoryId::new(id),
+            origin,
+            confirmed: !self.is_rolled_back || self.is_corrupt(),
+        });
         (status.current_epoch, status.committed, status.is_empty) =
             (self.current, process.committed, self.log.is_empty());
         status.oldest_node = self.log.first().map(|(zxid, write)| (*zxid, i64::from(*write)));
@@ -143,6 +167,10 @@ impl Member {
             (process.is_serving, process.has_served, process.is_doubtful);
         for &(epoch, token, after, kind) in self.terms.iter().filter(|_| !self.is_rolled_back) {
             status.terms.push(Term { epoch, token, after, kind: TermKind::from_number(kind.into()).unwrap() });
+        }
+        if self.is_corrupt() {
+            status.last_logged = Zxid::NONE;
+            status.is_empty = false;
         }
         match mutant {
             Some(Mutant::DoubtfulMemberVotes) => return status,
@@ -159,6 +187,12 @@ fn hash(value: impl Hash) -> u64 {
 }
 
 impl World {
+    /// The running servers that pass `test`.
+    fn running(&self, test: impl Fn(&Member) -> bool) -> Servers {
+        let members = self.members.iter().enumerate();
+        members.filter(|(_, member)| member.process.is_some() && test(member)).map(|(index, _)| id(index)).collect()
+    }
+
     /// The same for worlds that differ only in the servers' IDs.
     fn fingerprint(&self) -> u64 {
         let unnamed = |(index, member): (usize, &Member)| {
@@ -189,11 +223,17 @@ struct Model {
     bounds: Bounds,
     mutant: Option<Mutant>,
     voters: Servers,
+    /// By the hash of the running members, which many states have in common.
+    verdicts: RefCell<BTreeMap<u64, Rc<Verdict>>>,
 }
 
 type Checked<T> = Result<T, &'static str>;
 
 impl Model {
+    fn new(bounds: Bounds, mutant: Option<Mutant>) -> Model {
+        Model { bounds, mutant, voters: (0..bounds.voters).map(id).collect(), verdicts: RefCell::default() }
+    }
+
     fn is_quorum(&self, servers: &Servers) -> bool {
         2 * servers.len() > self.bounds.voters
     }
@@ -236,14 +276,22 @@ impl Model {
         judge(&Evidence { voters: &self.voters, is_quorum, statuses, opaque: BTreeMap::new() })
     }
 
+    /// The verdict on all running servers.
+    fn verdict(&self, world: &World) -> Rc<Verdict> {
+        let key = world.members.iter().fold(0, |key, member| hash((key, member.process.map(|_| member))));
+        let mut verdicts = self.verdicts.borrow_mut();
+
+        verdicts.entry(key).or_insert_with(|| self.judge(self.statuses(world).iter()).into()).clone()
+    }
+
     /// The leader that the running servers elect, its followers and its verdict.
     fn election(
         &self,
         world: &World,
         statuses: &BTreeMap<ServerId, MemberStatus>,
         preferred: usize,
-    ) -> Option<(ServerId, Servers, Verdict)> {
-        let common = self.judge(statuses.iter());
+    ) -> Option<(ServerId, Servers, Rc<Verdict>)> {
+        let common = self.verdict(world);
         let part = |voter: ServerId, of: ServerId| {
             if self.mutant != Some(Mutant::PairwiseVerdicts) {
                 return common.part(of);
@@ -272,9 +320,10 @@ impl Model {
 
     /// What running servers do at once: they note each other's directories, and rolled-back files that win are accepted.
     fn settle(&self, world: &mut World) {
-        let statuses = self.statuses(world);
-        let verdict = self.judge(statuses.iter());
-        let serving: Servers = statuses.iter().filter(|(_, status)| status.is_serving).map(|(id, _)| *id).collect();
+        let verdict = self.verdict(world);
+        let serving = world.running(Member::is_serving);
+        let directories: Vec<_> =
+            serving.iter().map(|peer| (*peer, world.members[peer.0 as usize].directory)).collect();
         if !world.leader.is_some_and(|leader| serving.contains(&id(leader)) && self.is_quorum(&serving)) {
             world.leader = None;
         }
@@ -284,7 +333,7 @@ impl Model {
             process.is_doubtful |= !process.is_serving && verdict.doubtful.contains(&id(index));
             member.is_chosen &= world.leader.is_none();
             if process.is_serving {
-                member.directories.extend(serving.iter().map(|peer| (*peer, statuses[peer].directory)));
+                member.directories.extend(directories.iter().copied());
             }
         }
         if let Some(member) = verdict.resumes.map(|id| &mut world.members[id.0 as usize]) {
@@ -353,6 +402,9 @@ impl Model {
         {
             return Err("the longest history has lost");
         }
+        if !statuses[&leader].is_chosen {
+            self.check_unattended_election(world, winner, &quorum, &verdict)?;
+        }
         let is_shared = |voter: &&ServerId| relation(&statuses[&leader], &statuses[voter]) == Relation::Shared;
         let inherited =
             quorum.iter().filter(is_shared).find_map(|voter| statuses[voter].confirmed()).map(|it| it.id.cluster);
@@ -376,6 +428,64 @@ impl Model {
         Ok(true)
     }
 
+    /// Checks that an election takes no decision that is the operator's.
+    fn check_unattended_election(
+        &self,
+        world: &World,
+        winner: usize,
+        quorum: &Servers,
+        verdict: &Verdict,
+    ) -> Checked<()> {
+        if verdict.may_lose && world.running(|member| !member.is_corrupt()) != self.voters {
+            return Err("a loss was accepted although a voter may hold more");
+        }
+
+        let leader = &world.members[winner];
+        let missing = world.committed & !world.overruled & !leader.writes();
+        let rivals = world.running(|member| !member.is_touched && member.writes() & missing != 0);
+        if !leader.is_touched && !rivals.is_disjoint(quorum) {
+            return Err("a voter elected a leader that lacks its committed write");
+        }
+
+        let could_win = |rival: &ServerId| {
+            let rival = &world.members[rival.0 as usize];
+            let is_forked = leader.writes() & !rival.writes() != 0;
+            is_forked
+                && self.is_quorum(&world.running(|member| !member.is_touched && rival.log.starts_with(&member.log)))
+        };
+        let has_served = leader.process.is_some_and(|process| process.has_served);
+        if !leader.is_touched && !has_served && rivals.iter().any(could_win) {
+            return Err("one side of a fork won without the operator");
+        }
+
+        Ok(())
+    }
+
+    fn join(&self, world: &mut World, index: usize, leader: usize) -> Checked<bool> {
+        let member = &world.members[index];
+        let theirs = &world.members[leader];
+        if member.accepted > theirs.current {
+            return Ok(false);
+        }
+
+        let is_prefix = theirs.log.starts_with(&member.log) && theirs.terms.starts_with(&member.terms);
+        let must_join = !member.is_touched && (is_prefix || !world.has_parted);
+        let at_stake = member.writes_of_other_leaders(theirs) & world.committed & !theirs.writes();
+        let has_common_term = member.terms.iter().any(|term| theirs.terms.contains(term));
+        let must_stay_out = !member.is_touched && has_common_term && at_stake != 0;
+
+        let status = theirs.status(self.mutant);
+        let verdict = self.verdict(world);
+        let joins = self.synchronise(world, index, (id(leader), &status), &verdict)?;
+        Model::serve(world, index);
+
+        match joins {
+            true if must_stay_out => Err("a member gave up what another quorum had committed"),
+            false if must_join => Err("a member with nothing to lose cannot join"),
+            _ => Ok(joins),
+        }
+    }
+
     fn on_intact_logs(&self, world: &World) -> Writes {
         world.members.iter().filter(|member| !member.is_touched).fold(0, |all, member| all | member.writes())
             & world.committed
@@ -390,7 +500,7 @@ impl Model {
         // Copies without their hidden files that have served by themselves are another ensemble.
         let clusters: BTreeSet<_> =
             world.members.iter().filter_map(|it| it.cluster.filter(|_| !it.log.is_empty())).collect();
-        world.members.iter().all(|member| member.process.is_some())
+        world.members.iter().all(|member| member.process.is_some() && !member.is_corrupt())
             && (clusters.len() <= 1 || self.mutant == Some(Mutant::ExtensionIsAnotherHistory))
             && entries().all(|(_, write)| *write != FOREIGN_WRITE)
             && world.members.iter().any(|member| member.writes() & all == all)
@@ -412,6 +522,7 @@ impl Model {
         let foreign = Member { log, accepted: Epoch(2), current: Epoch(2), ..blank.clone() };
         match operation {
             Wipe => *member = blank,
+            MoveWithoutHiddenFiles | CopyMember(_) | Keep if source.is_corrupt() => return false,
             MoveWithoutHiddenFiles | CopyMember(_) => *member = files(&source),
             RollBack if member.log.len() < 2 => return false,
             RollBack => {
@@ -419,6 +530,13 @@ impl Model {
                 // Recovery forgets the terms that begin after the log's end.
                 let last = member.last();
                 member.terms.retain(|(_, _, after, _)| *after <= last);
+            }
+            Corrupt if member.log.is_empty() => return false,
+            Corrupt => {
+                member.log.clear();
+                member.terms.clear();
+                member.is_rolled_back = true;
+                member.is_touched = true;
             }
             WriteStandalone if member.is_rolled_back => return false,
             WriteStandalone => {
@@ -452,10 +570,15 @@ impl Model {
     fn take(&self, before: &World, step: Step) -> Checked<Option<World>> {
         let (is_up, bounds) = (|index: usize| before.members[index].process.is_some(), self.bounds);
         let is_enabled = match step {
-            Step::Crash(index) | Step::Join(index) => is_up(index),
+            Step::Crash(index) => is_up(index),
+            Step::Join(index) => is_up(index) && before.leader.is_some(),
             Step::Start(index) => !is_up(index),
-            Step::Elect(index) | Step::FailElection(index) => is_up(index) && before.elections < bounds.elections,
-            Step::Write | Step::LoseProposal => before.writes < bounds.writes,
+            Step::Elect(index) | Step::FailElection(index) => {
+                is_up(index)
+                    && before.elections < bounds.elections
+                    && self.is_quorum(&before.running(|member| !member.is_serving()))
+            }
+            Step::Write | Step::LoseProposal => before.leader.is_some() && before.writes < bounds.writes,
             Step::Operate(_, index) => !is_up(index) && before.operator_actions < bounds.operator_actions,
         };
         let Some(mut world) = is_enabled.then(|| before.clone()) else { return Ok(None) };
@@ -466,16 +589,7 @@ impl Model {
                 self.elect(&mut world, index, matches!(step, Step::FailElection(_)))?
             }
             (Step::Join(index), Some(leader)) if !before.members[index].is_serving() => {
-                let statuses = self.statuses(before);
-                let joins = before.members[index].accepted <= before.members[leader].current
-                    && self.synchronise(
-                        &mut world,
-                        index,
-                        (id(leader), &statuses[&id(leader)]),
-                        &self.judge(statuses.iter()),
-                    )?;
-                Model::serve(&mut world, index);
-                joins
+                self.join(&mut world, index, leader)?
             }
             (Step::Write | Step::LoseProposal, Some(leader)) => {
                 world.writes += 1;
@@ -512,10 +626,11 @@ impl Model {
             return if world.members.iter().all(agrees) { Ok(()) } else { Err("serving members disagree") };
         }
         let statuses = self.statuses(world);
-        let is_untouched = world.operator_actions == 0 && self.is_quorum(&statuses.keys().copied().collect());
+        let is_undisturbed = world.operator_actions == 0 && self.is_quorum(&statuses.keys().copied().collect());
+        let is_untouched = !world.has_parted && self.is_quorum(&world.running(|member| !member.is_touched));
         let chosen = statuses.values().filter(|status| status.is_chosen).count();
         let is_decided = chosen == 1 && statuses.len() == self.bounds.voters;
-        if (is_untouched || is_decided || (chosen == 0 && self.must_elect(world)))
+        if (is_undisturbed || is_decided || (chosen == 0 && (is_untouched || self.must_elect(world))))
             && self.election(world, &statuses, 0).is_none()
         {
             return Err("no leader is elected");
@@ -523,8 +638,15 @@ impl Model {
         Ok(())
     }
 
-    /// Returns the number of states, or a shortest sequence of steps that breaks a property.
-    fn explore(&self) -> Result<usize, String> {
+    /// Returns the number of states, or a shortest sequence of steps that breaks a property. The search starts after
+    /// `opening`, which counts towards the bounds.
+    fn explore(&self, opening: &[Step]) -> Result<usize, String> {
+        let mut start = self.initial();
+        for step in opening {
+            start = self.take(&start, *step)?.ok_or_else(|| format!("{step:?} is not possible"))?;
+            self.check(&start)?;
+        }
+
         let mut steps = vec![Step::Write, Step::LoseProposal];
         for index in 0..self.bounds.voters {
             steps.extend([
@@ -538,7 +660,7 @@ impl Model {
             steps.extend(sources.map(|source| Step::Operate(CopyMember(source), index)));
             steps.extend(OPERATIONS.map(|operation| Step::Operate(operation, index)));
         }
-        let (mut seen, mut queue) = (BTreeSet::new(), VecDeque::from([(self.initial(), Vec::new())]));
+        let (mut seen, mut queue) = (BTreeSet::new(), VecDeque::from([(start, Vec::new())]));
         while let Some((world, path)) = queue.pop_front() {
             for (number, step) in steps.iter().enumerate() {
                 let path = || [&path[..], &[number as u8]].concat();
@@ -556,7 +678,7 @@ impl Model {
 }
 
 fn explore(bounds: Bounds, mutant: Option<Mutant>) -> Result<usize, String> {
-    let result = Model { bounds, mutant, voters: (0..bounds.voters).map(id).collect() }.explore();
+    let result = Model::new(bounds, mutant).explore(&[]);
     println!("{bounds:?}, mutant {mutant:?}: {result:?}");
     result
 }
@@ -566,11 +688,55 @@ const SMALL: Bounds = Bounds { voters: 3, elections: 1, writes: 1, operator_acti
 /// An optimised build checks the larger bounds.
 #[test]
 fn ensembles_are_safe_and_live() {
-    let larger = [(3, 2, 1, 2), (3, 1, 2, 2), (4, 1, 1, 2), (5, 1, 1, 2)];
+    let larger = [(3, 3, 1, 2), (3, 1, 2, 2), (4, 2, 1, 1), (4, 1, 1, 2), (5, 1, 1, 2)];
     let bounds: &[_] = if cfg!(debug_assertions) { &[(3, 1, 1, 1), (4, 1, 1, 1)] } else { &larger };
     for &(voters, elections, writes, operator_actions) in bounds {
         explore(Bounds { voters, elections, writes, operator_actions }, None).unwrap();
     }
+}
+
+/// Explores a part of larger bounds, which an unoptimised build can afford.
+fn explore_after(opening: &[Step], bounds: Bounds) {
+    Model::new(bounds, None).explore(opening).unwrap();
+}
+
+#[test]
+fn a_failed_election_does_not_ratify_a_standalone_run() {
+    let opening =
+        [Step::LoseProposal, Step::Crash(1), Step::Operate(WriteStandalone, 1), Step::Start(1), Step::FailElection(1)];
+    explore_after(&opening, Bounds { elections: 3, ..SMALL });
+}
+
+#[test]
+fn a_failed_failover_does_not_prove_a_tail_uncommitted() {
+    let opening = [
+        Step::LoseProposal,
+        Step::FailElection(1),
+        Step::Start(0),
+        Step::Elect(0),
+        Step::Crash(0),
+        Step::Operate(CopyMember(1), 0),
+        Step::Operate(Keep, 1),
+    ];
+    explore_after(&opening, Bounds { elections: 3, operator_actions: 2, ..SMALL });
+}
+
+#[test]
+fn a_fork_waits_for_the_operator() {
+    let opening = [Step::Crash(0), Step::Operate(WriteStandalone, 0)];
+    explore_after(&opening, Bounds { writes: 0, operator_actions: 2, ..SMALL });
+}
+
+#[test]
+fn losing_both_copies_of_a_write_needs_all_voters_and_is_reported() {
+    let opening = [Step::Crash(1), Step::Write, Step::Crash(0), Step::Operate(Wipe, 0)];
+    explore_after(&opening, Bounds { operator_actions: 2, ..SMALL });
+}
+
+#[test]
+fn a_member_keeps_what_another_quorum_has_committed() {
+    let opening = [Step::Crash(0), Step::Elect(1), Step::Write, Step::Operate(Keep, 0)];
+    explore_after(&opening, Bounds { elections: 2, ..SMALL });
 }
 
 #[test]
