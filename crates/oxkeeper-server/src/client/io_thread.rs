@@ -71,10 +71,8 @@ pub(crate) struct Buffers {
     pub unwatching: VecDeque<ConnId>,
     /// When to give a limited connection its next turn, in microseconds.
     pub timers: BinaryHeap<Reverse<(u64, ConnId)>>,
-    /// A stalled connection waits for the memory of other writes.
-    pub waits_for_memory: bool,
-    /// A stalled connection waits for the end of a write pause.
-    pub is_paused: bool,
+    /// Since when the oldest write has waited for the window, or for the end of a pause.
+    pub oldest_write: Option<Millis>,
     /// The connection that had its turn holds more memory than before.
     pub have_grown: bool,
 }
@@ -150,7 +148,7 @@ impl IoThread {
             || self.events.len() >= EVENTS_MAX;
         let millis = match () {
             () if has_work || !self.port.io[self.index].may_sleep() => 0,
-            () if self.scratch.waits_for_memory || self.scratch.is_paused => 1,
+            () if self.scratch.oldest_write.is_some() => 1,
             () if !self.stalled.is_empty() => self.port.options.stall_time.0.clamp(1, 500) as u64,
             () if self.listeners.iter().any(|entry| entry.failed) => ACCEPT_PAUSE_MS,
             () if !self.scratch.touched.is_empty() => TOUCH_DELAY_MS_MAX as u64 / 2,
@@ -240,14 +238,14 @@ impl IoThread {
 
     /// Retries the stalled connections, and the limited ones whose time has come.
     fn serve_waiting(&mut self) {
-        self.scratch.waits_for_memory = false;
-        self.scratch.is_paused = false;
+        self.scratch.oldest_write = None;
         for conn in std::mem::take(&mut self.stalled) {
             if let Some(slot) = self.slot_of(conn) {
                 self.connections[slot].is_listed_as_stalled = false;
                 self.serve(slot);
             }
         }
+        self.port.waiting_writes.publish(self.index, self.scratch.oldest_write);
         let mut due = Vec::new();
         while self.scratch.timers.peek().is_some_and(|Reverse((at, _))| *at <= self.port.serving.clock.micros()) {
             due.extend(self.scratch.timers.pop().map(|Reverse((_, conn))| conn));

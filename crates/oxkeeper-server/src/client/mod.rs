@@ -20,6 +20,7 @@ pub(crate) mod sasl;
 pub mod sender;
 pub mod throttle;
 mod unread;
+mod waiting_writes;
 
 pub use descriptor_budget::connections_under_limit;
 pub(crate) use protocol::Identity;

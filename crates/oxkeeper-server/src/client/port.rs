@@ -6,6 +6,7 @@ use super::keeper::KeeperSupport;
 use super::sasl::{ClientSasl, Workers};
 use super::throttle::Gate;
 use super::unread::Unread;
+use super::waiting_writes::WaitingWrites;
 use crate::observability::metrics::Metrics;
 use crate::observability::path_stats::PathStats;
 use crate::peer::address::resolve;
@@ -121,6 +122,7 @@ pub struct ClientPort {
     pub outstanding: AtomicUsize,
     /// Bytes of large requests in flight.
     pub large_bytes: AtomicUsize,
+    pub(super) waiting_writes: WaitingWrites,
 }
 
 impl ClientPort {
@@ -136,6 +138,7 @@ impl ClientPort {
         ClientPort {
             descriptors: DescriptorBudget::new(serving.role() != Mode::Standalone),
             keeper: KeeperSupport::new(serving.role() == Mode::Standalone),
+            waiting_writes: WaitingWrites::new(io.len()),
             serving,
             core,
             metrics,

@@ -28,7 +28,7 @@ use oxkeeper_types::{ErrorCode, Millis, OpCode, SessionId, Xid, Zxid};
 
 /// The work of any request, apart from its bytes; see [`oxkeeper_replica::read`].
 const REQUEST_WORK: usize = 256;
-/// A write up to this size never waits for the memory of other connections' writes.
+/// A write up to this size waits for other connections' writes only when a queue is nearly full.
 const SMALL_WRITE_BYTES: usize = 2 << 10;
 
 /// Why a connection accepts no more requests. Its buffered output is still sent.
@@ -409,10 +409,7 @@ impl Connection {
             self.interrupted = true;
             return Ok(false);
         }
-        if self.is_stalled(port, op, now)
-            || self.is_paused(port, scratch, (op, frame_bytes), now)
-            || self.waits_for_memory(port, scratch, (op, frame_bytes), now)
-        {
+        if self.is_stalled(port, op, now) || self.waits_for_room(port, scratch, (op, frame_bytes), now) {
             return Ok(false);
         }
         if stale.is_some() {
@@ -464,29 +461,9 @@ impl Connection {
         true
     }
 
-    /// Whether the write must wait for a slow member. A large one counts as small after half of the session timeout, so that
-    /// other writes cannot starve it until its client gives up.
+    /// Large writes wait while the window is full or a member is slow, and then proceed in the order in which they began to wait.
     #[inline]
-    fn is_paused(&mut self, port: &ClientPort, scratch: &mut Buffers, write: (OpCode, usize), now: Millis) -> bool {
-        let (op, bytes) = write;
-        let is_overdue = |since: Millis| (now - since).0 > i64::from(self.link.figures.timeout_ms.load(Relaxed)) / 2;
-        let applies = match port.core.write_pause.get() {
-            WritePause::None => false,
-            WritePause::Large => bytes > SMALL_WRITE_BYTES && !self.stalled_since.is_some_and(is_overdue),
-            WritePause::All => true,
-        };
-
-        let waits = applies && !self.is_throttled(port, op, now);
-        if waits {
-            scratch.is_paused = true;
-            self.stalled_since.get_or_insert(now);
-        }
-        waits
-    }
-
-    /// Large writes wait while the window is full, and then proceed in the order in which they began to wait.
-    #[inline]
-    fn waits_for_memory(
+    fn waits_for_room(
         &mut self,
         port: &ClientPort,
         scratch: &mut Buffers,
@@ -494,12 +471,20 @@ impl Connection {
         now: Millis,
     ) -> bool {
         let (op, bytes) = write;
-        let waits = bytes > SMALL_WRITE_BYTES
-            && (scratch.waits_for_memory || is_window_full(port))
-            && !self.is_throttled(port, op, now);
+        let since = self.stalled_since.unwrap_or(now);
+        let lacks_room = match port.core.write_pause.get() {
+            WritePause::All => true,
+            _ if bytes <= SMALL_WRITE_BYTES => false,
+            _ if is_window_full(port) => true,
+            // Small writes can keep up a pause for ever, and the client gives up after two thirds of its timeout.
+            WritePause::Large => (now - since).0 < i64::from(self.link.figures.timeout_ms.load(Relaxed)) / 2,
+            WritePause::None => port.waiting_writes.has_older(since),
+        };
+
+        let waits = lacks_room && !self.is_throttled(port, op, now);
         if waits {
-            scratch.waits_for_memory = true;
-            self.stalled_since.get_or_insert(now);
+            self.stalled_since = Some(since);
+            scratch.oldest_write = Some(scratch.oldest_write.map_or(since, |oldest| oldest.min(since)));
         }
         waits
     }
