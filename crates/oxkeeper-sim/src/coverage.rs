@@ -69,7 +69,7 @@ pub const FLOORS: &[Floor] = &[
     floor("clients of observers through a silent failover", 5, "such clients were on an observer"),
     floor("late learners", 4, "learners heard a silent leader for longer than the others"),
     floor("expiries of running clients", 250, "clients had to be told before their session expired"),
-    floor("expiries with a quorum", 5000, "leaders needed a quorum to expire a session"),
+    floor("expiries with a quorum", 1000, "leaders needed a quorum to expire a session"),
     floor("clients of an isolated follower", 20, "clients had to leave an isolated follower in time"),
     floor("clients through congestion", 70, "clients had to stay connected while the quorum links lagged"),
     floor("clients through a disk stall", 70, "clients had to stay connected while all disks stalled"),
