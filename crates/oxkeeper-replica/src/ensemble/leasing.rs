@@ -17,7 +17,7 @@ use oxkeeper_zab::{Event, LinkId, Standing};
 
 /// However short the sessions are, they cause no earlier suspicion than the sample zoo.cfg does.
 const SUSPICION_MIN: Millis = Millis(2500);
-/// However short the sessions are, a leader waits this long for its quorum if `syncLimit` allows.
+/// However short the sessions are, a server waits this long for a quorum if `syncLimit` allows.
 const RESIGNATION_MIN: Millis = Millis(10_000);
 
 impl Ensemble {
@@ -91,8 +91,8 @@ impl Ensemble {
             clients.evict_unleased(cx);
         }
 
-        // This leader serves no client any more, and may be keeping voters from an election.
-        if self.consensus.is_leading() && silence >= eviction_time(options.session_timeout_max).max(RESIGNATION_MIN) {
+        // This server serves no client any more, and its role may be preventing an election.
+        if silence >= eviction_time(options.session_timeout_max).max(RESIGNATION_MIN) {
             return self.drive(cx, service, Event::LeaderLost);
         }
 

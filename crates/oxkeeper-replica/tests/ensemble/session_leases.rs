@@ -181,6 +181,18 @@ fn a_leader_without_a_quorum_expires_nothing_and_counts_refused_clients_as_alive
 }
 
 #[test]
+fn a_follower_that_reaches_no_voter_leaves_its_role_before_a_long_sync_limit() {
+    let c = &mut ensemble(3, 20 * TICK, LONG_SYNC_LIMIT);
+    isolate(c, &[1]);
+
+    wait(c, 10 * TICK);
+    assert_eq!(c.mode(1), Mode::Follower);
+
+    wait(c, TICK);
+    assert_eq!(c.mode(1), Mode::Looking);
+}
+
+#[test]
 fn a_congested_quorum_link_withholds_nothing() {
     for (server, clients_server) in [(1, 1), (1, 3), (4, 4)] {
         let c = &mut ensemble(3, 2 * TICK, LONG_SYNC_LIMIT);
