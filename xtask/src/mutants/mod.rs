@@ -62,6 +62,7 @@ const UNIT_TESTED: &[(&str, &[&str])] = &[
             "lost-list-counts",
             "new-voter-not-counted",
             "outdated-list-returns",
+            "silent-leader-followed",
             "votes-of-the-old-list",
             "waits-for-who-has-left",
         ],

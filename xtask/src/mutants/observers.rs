@@ -19,7 +19,14 @@ pub const MUTANTS: &[Mutant] = &[
         name: "master-drops-touches",
         what: "an observer master does not report the active sessions of its observers",
         like: "",
-        edits: &[("replica/src/clients/relay.rs", "self.touched.extend(«touched.iter()».map", "touched[..0].iter()")],
+        edits: &[
+            ("replica/src/clients/relay.rs", "self.touched.extend(«touched.iter()».map", "touched[..0].iter()"),
+            (
+                "replica/src/ensemble/leasing.rs",
+                "zab.has_observer_link(link)",
+                "zab.has_observer_link(link) && !matches!(message, LeaseMessage::Activity { .. })",
+            ),
+        ],
     },
     Mutant {
         name: "master-misroutes-sync",

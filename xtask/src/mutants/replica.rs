@@ -103,7 +103,10 @@ pub const MUTANTS: &[Mutant] = &[
         name: "learners-sessions-not-heard",
         what: "a leader ignores the session activity that its learners report",
         like: "",
-        edits: &[("replica/src/ensemble.rs", "sessions.touch_global(touch.session, cx.now.monotonic)", "()")],
+        edits: &[
+            ("replica/src/ensemble.rs", "sessions.touch_global(touch.session, cx.now.monotonic)", "()"),
+            ("replica/src/clients/sessions/expiry.rs", "self.global.extend(session, live.timeout - idle, now)", "()"),
+        ],
     },
     Mutant {
         name: "sessions-of-before-forgotten",

@@ -65,6 +65,10 @@ impl LeaseMutants {
                 effects.io.controls.retain(|c| !matches!(c, Control::Close { reason: CloseReason::NotServing, .. }));
             }
             Mutant::LeaseBehindBacklog => effects.signals.leases.requests.clear(),
+            // An inquiry would reveal the later epoch too.
+            Mutant::LateProbeDropped => {
+                effects.signals.leases.requests.retain(|_, request| !matches!(request[..], [LeaseMessage::Inquiry(_)]));
+            }
             _ => {}
         }
     }
