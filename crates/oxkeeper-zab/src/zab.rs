@@ -1,10 +1,13 @@
 //! The entry point: routes each event to the current role, and handles the transitions between roles.
 
+mod leases;
 mod notifications;
 mod observers;
 mod oracle;
 #[cfg(test)]
 mod oracle_tests;
+#[cfg(test)]
+mod outage_tests;
 mod persisted;
 #[cfg(test)]
 mod rejoin_tests;
@@ -114,11 +117,10 @@ impl Zab {
             Event::SwitchLeader { leader } => self.on_switch_leader(now, leader, ordered),
             Event::AbandonSwitch => self.on_abandon_switch(now, ordered),
             Event::KeepHistory { until } => self.keeps_history_until = Some(until),
-            Event::StillFollows { link, after } => {
-                if let Role::Leading(leader) = &mut self.role {
-                    leader.on_still_follows(&self.core, now, link, after);
-                }
-            }
+            Event::StillFollows { link, after } => self.on_still_follows(now, link, after),
+            Event::Followed { server, at } => self.on_followed(now, server, at),
+            Event::LeaderResponded => self.on_leader_responded(now),
+            Event::LeaderLost => self.end_role(now, LinkEnd::Unheard, ordered),
             Event::Participate(participation) => self.participate(now, participation, ordered),
             Event::ExpectSnapshot { disown } => self.expect_snapshot(disown),
             Event::Retire => self.on_retire(now, ordered),
@@ -206,7 +208,8 @@ impl Zab {
     /// When the next [`Input::Tick`] is due.
     pub fn next_deadline(&self) -> Millis {
         let role = self.role_deadline();
-        let others = [self.master.as_ref().and_then(Master::next_deadline), self.oracle_deadline()];
+        let others =
+            [self.master.as_ref().and_then(Master::next_deadline), self.oracle_deadline(), self.redial_deadline()];
         let role = others.into_iter().flatten().fold(role, Millis::min);
         self.core.disk_silent_at().map_or(role, |silent| silent.min(role))
     }
@@ -266,13 +269,6 @@ impl Zab {
     }
     pub fn last_logged(&self) -> Zxid {
         self.core.history.last_logged()
-    }
-    /// On an established leader: no later epoch was established before this time, because a quorum still followed it.
-    pub fn led_at(&self) -> Option<Millis> {
-        match &self.role {
-            Role::Leading(leader) => leader.led_at(),
-            _ => None,
-        }
     }
 
     pub fn confirm_number(&self) -> u64 {
@@ -443,6 +439,7 @@ impl Zab {
         let Role::Looking(looking) = &mut self.role else { unreachable!("only a server that looks elects") };
         self.election_time = Some(now - looking.since);
         self.failed_leaders.on_elected(now);
+        self.core.election.reset_outages(now);
         let early = std::mem::take(&mut looking.early);
         if elected.state == PeerState::Leading {
             assert!(!self.core.health.is_degraded(), "a server without a vote was elected");
@@ -468,6 +465,9 @@ impl Zab {
         }
         if self.core.disk_silent_at().is_some_and(|at| at <= now) {
             self.on_silent_disk(now, out);
+        }
+        if self.redial_deadline().is_some_and(|at| at <= now) {
+            self.core.election.redial(now, out);
         }
         match &mut self.role {
             Role::Looking(looking) => {

@@ -4,6 +4,9 @@
 
 pub mod capability;
 pub mod command;
+pub mod flow_control;
+#[doc(hidden)]
+pub mod lease;
 pub mod message;
 pub mod query;
 mod transfer_error;

@@ -11,6 +11,7 @@ mod host;
 pub mod io_thread;
 pub(crate) mod keeper;
 mod large_read;
+mod lease;
 mod limits;
 pub mod port;
 mod protocol;
@@ -20,6 +21,7 @@ pub(crate) mod sasl;
 pub mod sender;
 pub mod throttle;
 mod unread;
+mod waiting_writes;
 
 pub use descriptor_budget::connections_under_limit;
 pub(crate) use protocol::Identity;

@@ -11,13 +11,16 @@ use crate::observability::metrics::bump;
 use crate::shared::connection::order::{Class, InCore};
 use crate::shared::core_queue::CoreEvent;
 use crate::shared::memory::Window;
+use crate::shared::write_pause::IN_FLIGHT_BYTES_MAX;
 use crate::util::clock::to_millis;
 use crate::util::lock::lock;
 use oxkeeper_machine::sync::atomic::Ordering::Relaxed;
 use oxkeeper_machine::sync::{MutexGuard, RwLockReadGuard};
 use oxkeeper_proto::client::ConnectRequest;
 use oxkeeper_proto::extension::command::IncidentQuery;
+use oxkeeper_proto::extension::flow_control::WritePause;
 use oxkeeper_proto::frame::FourLetterWord;
+use oxkeeper_replica::lease_io::Permit;
 use oxkeeper_replica::namespaces::Namespaces;
 use oxkeeper_replica::output::Mode;
 use oxkeeper_replica::read::{ReadDone, ReadRequest};
@@ -26,7 +29,7 @@ use oxkeeper_types::{ErrorCode, Millis, OpCode, SessionId, Xid, Zxid};
 
 /// The work of any request, apart from its bytes; see [`oxkeeper_replica::read`].
 const REQUEST_WORK: usize = 256;
-/// A write up to this size never waits for the memory of other connections' writes.
+/// A write up to this size waits for other connections' writes only when a queue is nearly full.
 const SMALL_WRITE_BYTES: usize = 2 << 10;
 
 /// Why a connection accepts no more requests. Its buffered output is still sent.
@@ -52,6 +55,12 @@ pub(super) fn is_held(port: &ClientPort) -> bool {
     port.serving.role() == Mode::Looking
 }
 
+fn is_window_full(port: &ClientPort) -> bool {
+    let memory = &port.core.memory;
+    memory.window() == Window::Full
+        || memory.in_flight.load(Relaxed) > IN_FLIGHT_BYTES_MAX && port.serving.role() != Mode::Standalone
+}
+
 /// Clients ignore the error of a setWatches, and would wait for events that never come.
 #[inline]
 pub(super) fn check_restored(op: OpCode, done: ReadDone) -> Result<(), End> {
@@ -72,7 +81,7 @@ impl Connection {
     ) -> Result<usize, End> {
         let start = port.serving.clock.micros();
         let now = to_millis(start);
-        let has_lease = port.serving.mode.has_lease(now);
+        let permit = self.permit(port, now);
         let has_limits = port.core.incidents.limits.generation() != 0;
         scratch.sampler.advance(start);
         let mut reading = Reading::default();
@@ -95,8 +104,10 @@ impl Connection {
             };
             let done = match message {
                 Message::Request(request) if !self.has_session() => self.take_sessionless(port, &request, out),
-                // The core closes the connection, or wakes it if the lease is renewed first.
-                Message::Request(_) | Message::Oversized(_) if !has_lease => Ok(false),
+                Message::Request(_) | Message::Oversized(_) if permit != Permit::Now => {
+                    self.await_lease(port, permit);
+                    Ok(false)
+                }
                 Message::Request(request) => {
                     match if has_limits { self.pace(port, scratch, &request, out) } else { Ok(true) } {
                         Ok(true) => self.take_request(port, scratch, request, now, &mut reading, out),
@@ -401,7 +412,7 @@ impl Connection {
             self.interrupted = true;
             return Ok(false);
         }
-        if self.is_stalled(port, op, now) || self.waits_for_memory(port, scratch, (op, frame_bytes), now) {
+        if self.is_stalled(port, op, now) || self.waits_for_room(port, scratch, (op, frame_bytes), now) {
             return Ok(false);
         }
         if stale.is_some() {
@@ -453,9 +464,9 @@ impl Connection {
         true
     }
 
-    /// Large writes wait while the window is full, and then proceed in the order in which they began to wait.
+    /// Large writes wait while the window is full or a member is slow, and then proceed in the order in which they began to wait.
     #[inline]
-    fn waits_for_memory(
+    fn waits_for_room(
         &mut self,
         port: &ClientPort,
         scratch: &mut Buffers,
@@ -463,12 +474,20 @@ impl Connection {
         now: Millis,
     ) -> bool {
         let (op, bytes) = write;
-        let waits = bytes > SMALL_WRITE_BYTES
-            && (scratch.waits_for_memory || port.core.memory.window() == Window::Full)
-            && !self.is_throttled(port, op, now);
+        let since = self.stalled_since.unwrap_or(now);
+        let lacks_room = match port.core.write_pause.get() {
+            WritePause::All => true,
+            _ if bytes <= SMALL_WRITE_BYTES => false,
+            _ if is_window_full(port) => true,
+            // Small writes can keep up a pause for ever, and the client gives up after two thirds of its timeout.
+            WritePause::Large => (now - since).0 < i64::from(self.link.figures.timeout_ms.load(Relaxed)) / 2,
+            WritePause::None => port.waiting_writes.has_older(since),
+        };
+
+        let waits = lacks_room && !self.is_throttled(port, op, now);
         if waits {
-            scratch.waits_for_memory = true;
-            self.stalled_since.get_or_insert(now);
+            self.stalled_since = Some(since);
+            scratch.oldest_write = Some(scratch.oldest_write.map_or(since, |oldest| oldest.min(since)));
         }
         waits
     }

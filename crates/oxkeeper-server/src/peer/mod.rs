@@ -11,6 +11,7 @@
 //! | [`link`] | The sending half of a quorum connection |
 //! | [`intake`] | Its receiving half |
 //! | [`link_threads`] | Its reader and writer threads |
+//! | `flow_control` | Slows writers while a follower or the disk lags |
 //! | [`learner_listener`] | Accepts learners, and holds them during an election |
 //! | `observer_port` | The listeners of an observer master |
 //! | [`learner_dial`] | Connects to the leader |
@@ -18,6 +19,7 @@
 //! | [`history_reader`] | Reads the log for a lagging learner |
 //! | [`lost_txns`] | Repairs a gap in a member's log |
 //! | `queries` | Incident queries between members |
+//! | `lease_connections` | Carries lease messages while a quorum link is congested or down |
 //! | `role_events` | Records elections and membership changes |
 //! | `admission` | Carries out what the replica has decided about its peers' histories |
 //! | [`directory`] | The members' current addresses |
@@ -31,10 +33,13 @@ pub mod directory;
 mod election_auth;
 pub mod election_link;
 pub mod election_mesh;
+mod flow_control;
+mod held_requests;
 pub mod history_reader;
 pub mod intake;
 pub mod learner_dial;
 pub mod learner_listener;
+mod lease_connections;
 pub mod link;
 mod link_stats;
 pub mod link_threads;

@@ -3,6 +3,7 @@
 use super::address::Resolved;
 use super::auth::PeerAuth;
 use super::directory::CurrentDirectory;
+use super::lease_connections::LeaseConnections;
 use super::link::PeerLink;
 use super::options::PeerOptions;
 use crate::observability::metrics::Metrics;
@@ -27,6 +28,8 @@ pub struct PeerShared {
     /// Open connections of the quorum port.
     pub links: Mutex<HashMap<LinkId, Arc<PeerLink>, foldhash::fast::FixedState>>,
     links_made: AtomicU64,
+    /// A link's `leader_pause` has changed.
+    pub(super) has_new_pause: AtomicBool,
     /// `observerMasterPort`
     pub(crate) observer_port: Option<u16>,
     pub(crate) is_serving_follower: AtomicBool,
@@ -35,6 +38,7 @@ pub struct PeerShared {
     /// `messageTracker.BufferSize`, if the tracker is enabled.
     pub(crate) tracked_messages: std::sync::OnceLock<usize>,
     pub(super) status_requests: Mutex<Vec<(ServerId, StatusRequest)>>,
+    pub(super) lease_connections: LeaseConnections,
     /// Work for the `peers` thread.
     pub inbox: Mutex<PollInbox>,
     pub waker: Waker,
@@ -46,11 +50,15 @@ pub struct PeerShared {
     pub(crate) first_membership: Zxid,
 }
 
-/// What admission requests of an election connection.
+/// What the core requests of an election connection.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum StatusRequest {
-    Send { wants_response: bool },
+    Send {
+        wants_response: bool,
+    },
     Disconnect,
+    /// Replace it, without reporting the peer as down.
+    Redial,
 }
 
 /// Work that other threads queue for the `peers` thread.
@@ -86,10 +94,12 @@ impl PeerShared {
             links: Mutex::default(),
             tracked_messages: Default::default(),
             links_made: AtomicU64::new(0),
+            has_new_pause: AtomicBool::new(false),
             observer_port: None,
             is_serving_follower: AtomicBool::new(false),
             oracle_path: None,
             status_requests: Mutex::default(),
+            lease_connections: LeaseConnections::default(),
             inbox: Mutex::default(),
             waker,
             dial: Mutex::new(0),
