@@ -38,6 +38,8 @@ const PARTITION_PERCENT: u64 = 60;
 /// The `commitLogCount` that avoids a snapshot after a failover, without load and with it.
 const IDLE_WINDOW_MIN: usize = 20;
 const LOADED_WINDOW_MIN: usize = 100;
+/// Load can cause a truncation, which waits for a snapshot in progress.
+const LOADED_SNAPSHOT_US_MAX: u64 = 20_000;
 const POLL_US: u64 = 200_000;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -227,7 +229,8 @@ impl World {
         let mut survivors = self.connected_clients();
         let sessions: Vec<SessionId> = survivors.iter().map(|(c, _)| self.clients[*c].session.id()).collect();
         for (c, _) in &survivors {
-            let is_loaded = self.options.commit_log_count >= LOADED_WINDOW_MIN;
+            let is_loaded = self.options.commit_log_count >= LOADED_WINDOW_MIN
+                && self.options.knobs.snapshot_us <= LOADED_SNAPSHOT_US_MAX;
             self.submit_mixed_requests(*c, r.draw(), if is_loaded { r.between(1, 8) } else { 0 });
         }
         survivors.retain(|(_, (_, server))| *server != leader);
