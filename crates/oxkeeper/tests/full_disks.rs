@@ -319,7 +319,8 @@ fn cleanup_keeps_and_names_what_it_must_not_delete() {
 #[ignore = "needs a mount namespace"]
 fn one_full_member_stops_no_writes() {
     with_own_mounts(|| {
-        let (trio, [full, ..]) = trio("autopurge.purgeInterval=24\n");
+        // Connections are held for one tick, which must outlast the handover on a slow machine.
+        let (trio, [full, ..]) = trio("autopurge.purgeInterval=24\ntickTime=10000\n");
         let pinned = trio.client(full);
         fill(&trio.data(full));
         eventually("the full leader hands over", || {
