@@ -7,9 +7,9 @@ metadata:
   labels:
     app.kubernetes.io/name: oxkeeper
     app.kubernetes.io/instance: "one"
-    app.kubernetes.io/version: "0.1.2"
+    app.kubernetes.io/version: "0.1.3"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: oxkeeper-0.1.2
+    helm.sh/chart: oxkeeper-0.1.3
 spec:
   maxUnavailable: 1
   selector:
@@ -26,9 +26,9 @@ metadata:
   labels:
     app.kubernetes.io/name: oxkeeper
     app.kubernetes.io/instance: "one"
-    app.kubernetes.io/version: "0.1.2"
+    app.kubernetes.io/version: "0.1.3"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: oxkeeper-0.1.2
+    helm.sh/chart: oxkeeper-0.1.3
 data:
   zoo.cfg: |
     dataDir=/data
@@ -59,9 +59,9 @@ metadata:
   labels:
     app.kubernetes.io/name: oxkeeper
     app.kubernetes.io/instance: "one"
-    app.kubernetes.io/version: "0.1.2"
+    app.kubernetes.io/version: "0.1.3"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: oxkeeper-0.1.2
+    helm.sh/chart: oxkeeper-0.1.3
     app.kubernetes.io/component: prometheus
 spec:
   clusterIP: None
@@ -81,9 +81,9 @@ metadata:
   labels:
     app.kubernetes.io/name: oxkeeper
     app.kubernetes.io/instance: "one"
-    app.kubernetes.io/version: "0.1.2"
+    app.kubernetes.io/version: "0.1.3"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: oxkeeper-0.1.2
+    helm.sh/chart: oxkeeper-0.1.3
 spec:
   type: ClusterIP
   selector:
@@ -101,9 +101,9 @@ metadata:
   labels:
     app.kubernetes.io/name: oxkeeper
     app.kubernetes.io/instance: "one"
-    app.kubernetes.io/version: "0.1.2"
+    app.kubernetes.io/version: "0.1.3"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: oxkeeper-0.1.2
+    helm.sh/chart: oxkeeper-0.1.3
 spec:
   clusterIP: None
   publishNotReadyAddresses: true
@@ -124,9 +124,9 @@ metadata:
   labels:
     app.kubernetes.io/name: oxkeeper
     app.kubernetes.io/instance: "one"
-    app.kubernetes.io/version: "0.1.2"
+    app.kubernetes.io/version: "0.1.3"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: oxkeeper-0.1.2
+    helm.sh/chart: oxkeeper-0.1.3
   annotations:
     # Tells the next upgrade whether it restarts pods.
     checksum/pod: 4b8863120dff8a476ac30ccfe9f8911392540819ae1147f58777be22b0a72bf3
@@ -175,7 +175,7 @@ spec:
                     app.kubernetes.io/instance: "one"
       containers:
         - name: oxkeeper
-          image: "oxkeeper:0.1.2"
+          image: "oxkeeper:0.1.3"
           imagePullPolicy: IfNotPresent
           securityContext:
             allowPrivilegeEscalation: false
@@ -253,9 +253,9 @@ metadata:
   labels:
     app.kubernetes.io/name: oxkeeper
     app.kubernetes.io/instance: "one"
-    app.kubernetes.io/version: "0.1.2"
+    app.kubernetes.io/version: "0.1.3"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: oxkeeper-0.1.2
+    helm.sh/chart: oxkeeper-0.1.3
 spec:
   selector:
     matchLabels:
@@ -274,9 +274,9 @@ metadata:
   labels:
     app.kubernetes.io/name: oxkeeper
     app.kubernetes.io/instance: "one"
-    app.kubernetes.io/version: "0.1.2"
+    app.kubernetes.io/version: "0.1.3"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: oxkeeper-0.1.2
+    helm.sh/chart: oxkeeper-0.1.3
 spec:
   selector:
     matchLabels:
