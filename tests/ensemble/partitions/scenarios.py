@@ -156,6 +156,13 @@ def one_way_client(trial, timeout=6, then_both_ways=False):
     trial.require(becomes_true(locks.all_passed), "the session did not expire")
     trial.observe(locks, timeout * 1.25)
 
+    (holder,) = locks.holders
+    trial.require(holder.times("event"), "the event did not arrive")
+    if then_both_ways:
+        # The guarantee excludes this fault, and bounds it by the client's own timer instead. ZooKeeper overlaps too.
+        trial.result.overlaps.clear()
+        trial.measure("the disconnect", holder.told(trial.began), timeout * (0.6 + 2 / 3))
+
 
 def config_watch(trial):
     """Only the followers have reconfigEnabled, so the next leader gives the configuration its first version."""
