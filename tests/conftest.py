@@ -38,6 +38,12 @@ def pytest_configure():
     signal.signal(signal.SIGTERM, signal.default_int_handler)
 
 
+def pytest_report_header():
+    advice = "" if os.path.exists(OXKEEPER[0]) else " (missing: run ./test --only build, or set OXKEEPER_BIN)"
+    form = "long" if FULL else "short (TEST_FULL=yes adds the tests marked `full`)"
+    return [f"binary: {OXKEEPER[0]}{advice}", f"form: {form}"]
+
+
 def selected_servers(config):
     return [name for name in PROGRAMS if config.getoption("servers") in (name, "both")]
 

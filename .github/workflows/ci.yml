@@ -12,3 +12,6 @@ jobs:
         with: {fetch-depth: 0}
       - run: git config --global --add safe.directory "$PWD" && rustup component add clippy rustfmt
       - run: .ci/run
+      - uses: actions/upload-artifact@v4
+        if: failure()
+        with: {name: logs, path: target/test-logs}

@@ -83,6 +83,7 @@ class Cluster:
         link_rate: bytes per second that each server can receive from its peers. Implies `own_hosts`.
         memory_limit_mib: Oxkeeper's memoryLimitInMb, and ZooKeeper's heap size.
         """
+        assert layout and set(layout) <= set("ojp"), f"a layout consists of the letters o, j and p, got {layout!r}"
         self.voters = len(layout)
         self.sync_delay = sync_delay
 
@@ -113,6 +114,7 @@ class Cluster:
 
     def start(self) -> list[Member]:
         """Starts a bare majority first, so that the last voter is elected."""
+        assert self.servers, "call configure() before start()"
         majority = self.servers[(self.voters - 1) // 2 : self.voters]
         start_all(majority)
         start_all([server for server in self.servers if server not in majority])

@@ -66,6 +66,7 @@ def tiers(checkout):
         ("", "compile first", None),
         ("--install", "compile first", None),
         ("--only first", "compile first", None),
+        ("--only first --only build", "compile first build", None),
         ("--only build", "build", None),
         ("--only second", "build second", "[]"),
         ("--interop", "build second", "[]"),
@@ -103,6 +104,12 @@ def test_ci_runs_two_tiers_and_fails_with_either(tiers):
 def test_long_parts_run_with_full_or_by_name(tiers):
     assert tiers.run("--full", "--only", "third") == (0, "1 passed, 0 failed, 0 skipped")
     assert tiers.run("--only", "third") == (1, "0 passed, 1 failed, 0 skipped")
+
+
+def test_a_second_run_does_not_disturb_the_first(tiers):
+    tiers.script("parts/40-first", FIRST_TIER + "./test --only build >/dev/null")
+
+    assert tiers.run() == (0, "1 passed, 0 failed, 0 skipped")
 
 
 def test_a_failed_build_stops_the_parts_that_need_it(tiers):
