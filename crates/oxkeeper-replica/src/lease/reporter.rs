@@ -11,8 +11,9 @@ use oxkeeper_types::{Epoch, Millis, ServerId};
 use oxkeeper_zab::LinkId;
 use std::collections::VecDeque;
 
-/// Reports repeat each other, so more would only fill a link that is stuck.
-const REPORTS_ON_LINK_MAX: usize = 4;
+/// Keeps reports evenly spaced on a link with a round trip of seconds. They repeat each other, so
+/// more would only fill a link that is stuck.
+const REPORTS_ON_LINK_MAX: usize = 32;
 
 /// Whom a learner follows.
 #[derive(Clone, Copy, Debug)]

@@ -14,7 +14,7 @@ use oxkeeper_machine::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use oxkeeper_machine::sync::mpsc::{Receiver, Sender, channel};
 use oxkeeper_machine::sync::{Arc, Condvar, Mutex, PoisonError};
 use oxkeeper_machine::time::{Duration, Instant};
-use oxkeeper_peer::dial::connect;
+use oxkeeper_peer::dial::{connect, secure};
 use oxkeeper_proto::election::write_lost;
 use oxkeeper_proto::extension::lease::{LeaseMessage, RANGE, READY, decode_all, encode_all};
 use oxkeeper_replica::Event;
@@ -139,8 +139,12 @@ fn dial(shared: &PeerShared, member: ServerId) -> io::Result<TcpStream> {
 }
 
 fn dial_at(shared: &PeerShared, place: &Place) -> io::Result<TcpStream> {
-    let (socket, _) = connect(shared.options.tls.as_ref(), place, Instant::now() + DIAL_TIMEOUT)?;
+    let (socket, address) = connect(None, place, Instant::now() + DIAL_TIMEOUT)?;
     socket.set_nodelay(true)?;
+
+    // TLS takes further round trips, which the dial's short timeout must not include.
+    let socket = secure(shared.options.tls.as_ref(), socket, &place.host, address)?;
+    socket.finish_handshake(TIMEOUT)?;
 
     let mut greeting = Vec::new();
     write_lost(shared.options.me, RANGE.0, RANGE.1, &mut greeting);
