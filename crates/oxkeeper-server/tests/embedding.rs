@@ -187,7 +187,7 @@ fn member_restarts_after_its_membership_moved_to_a_dynamic_file() {
     let builder = TestEnsemble::builder().configure(|id, member| {
         let text = "tickTime=2000\ninitLimit=10\nsyncLimit=5\nadmin.enableServer=false\nreconfigEnabled=true";
         std::fs::write(file(id), text).unwrap();
-        member.config_file(file(id)).in_memory()
+        member.config_file(file(id)).in_memory().set("preAllocSize", 64)
     });
     let mut ensemble = builder.start().unwrap();
     eventually("zoo.cfg is rewritten", || std::fs::read_to_string(file(1)).unwrap().contains("dynamicConfigFile"));
@@ -230,7 +230,7 @@ fn membership_write_failure_halts_the_member() {
             // A directory blocks the temporary file of the first membership.
             std::fs::create_dir(dir.path().join("1.cfg.dynamic.next.tmp")).unwrap();
         }
-        member.config_file(file).in_memory()
+        member.config_file(file).in_memory().set("preAllocSize", 64)
     });
     match builder.start() {
         Err(Error::Failed(failure)) => assert_eq!(failure.kind(), FailureKind::Membership),

@@ -382,14 +382,14 @@ impl Change {
     fn apply_part(&self, content: &mut Vec<u8>, taken: usize) {
         match self {
             Change::Write { offset, bytes } if taken > 0 => apply_write(content, *offset, &bytes[..taken]),
-            Change::Length(length) if taken > 0 => content.resize(*length, 0),
+            Change::Length(length) if taken > 0 => set_length(content, *length),
             _ => {}
         }
     }
     fn apply_sectors(&self, content: &mut Vec<u8>, random: &mut Random, keep_percent: usize) {
         match self {
             // Lengths are metadata, which is journaled in order.
-            Change::Length(length) => content.resize(*length, 0),
+            Change::Length(length) => set_length(content, *length),
             Change::Write { offset, bytes } => {
                 if content.len() < offset + bytes.len() {
                     content.resize(offset + bytes.len(), 0);
@@ -405,6 +405,12 @@ impl Change {
             }
         }
     }
+}
+
+/// Without optimisation, `Vec::resize` takes so long for a preallocated log that the disk appears to hang.
+fn set_length(content: &mut Vec<u8>, length: usize) {
+    content.truncate(length);
+    content.append(&mut vec![0; length - content.len()]);
 }
 
 fn apply_write(content: &mut Vec<u8>, offset: usize, bytes: &[u8]) {
@@ -559,7 +565,7 @@ impl DiskFile for FaultFile {
         state.count_call()?;
         state.check_room(self.id, length as usize)?;
         let inode = state.inode(self.id)?;
-        inode.bytes.resize(length as usize, 0);
+        set_length(&mut inode.bytes, length as usize);
         inode.pending.push(Change::Length(length as usize));
         Ok(())
     }
