@@ -16,6 +16,7 @@ use std::collections::BTreeMap;
 struct Learner {
     server: ServerId,
     has_leases: bool,
+    has_acked_epoch: bool,
 }
 
 pub(super) struct LeaseTap {
@@ -57,10 +58,14 @@ impl LeaseTap {
         if let Packet::FollowerInfo { info, .. } | Packet::ObserverInfo { info, .. } = packet
             && let Some(server) = info.server
         {
-            self.learners.insert(link, Learner { server, has_leases: LEASES.any_in(info.protocol_version) });
+            let has_leases = LEASES.any_in(info.protocol_version);
+            self.learners.insert(link, Learner { server, has_leases, has_acked_epoch: false });
         }
 
-        let Some(&Learner { server, has_leases }) = self.learners.get(&link) else { return };
+        let Some(learner) = self.learners.get_mut(&link) else { return };
+        learner.has_acked_epoch |= matches!(packet, Packet::AckEpoch(_));
+
+        let Learner { server, has_leases, has_acked_epoch } = *learner;
         self.observe(LeaseObservation::Heard(server));
         if !has_leases && matches!(packet, Packet::Ping { .. }) {
             self.observe(LeaseObservation::Followed { server, age: Millis(0) });
@@ -69,6 +74,7 @@ impl LeaseTap {
         let Some(message) = lease_message(packet) else { return };
         if let LeaseMessage::Report(report) = &message
             && report.holder.server == server
+            && has_acked_epoch
         {
             self.observe(LeaseObservation::Followed { server, age: now - report.followed_at });
         }
