@@ -145,6 +145,11 @@ impl Checks {
         self.session_views[h].served.insert(session);
     }
 
+    /// A leader accepts a learner's handshake. It may have renewed the session while the handshake waited.
+    pub(super) fn on_revalidated(&mut self, h: usize, session: SessionId) {
+        self.on_session_activity(h, SessionActivity::Resumed(session));
+    }
+
     /// FIFO client order: a session's writes are committed in the order of submission, across servers.
     pub(super) fn check_session_order(&mut self, entry: &TxnEntry) {
         let (session, xid) = (entry.header.session, entry.header.cxid);

@@ -25,7 +25,7 @@ use crate::host::Running;
 use crate::machine::Pace;
 use crate::swarm::RunOptions;
 use bytes::Bytes;
-use oxkeeper_proto::quorum::Packet;
+use oxkeeper_proto::quorum::{Packet, Revalidate};
 use oxkeeper_proto::txn::{Txn, TxnEntry};
 use oxkeeper_replica::output::Mode;
 use oxkeeper_types::{Epoch, Millis, OpCode, Zxid};
@@ -267,6 +267,9 @@ impl Checks {
         }
         if let Packet::Ping { touched: Some(touched), .. } = packet {
             self.on_sessions_reported(h, touched);
+        }
+        if let Packet::Revalidate(Revalidate::Answer { session, valid: true }) = packet {
+            self.on_revalidated(h, *session);
         }
         let durable = running.durable;
         let broken = match packet {
