@@ -79,10 +79,14 @@ fn patience_us(options: &RunOptions) -> u64 {
     options.session_timeout_ms * 1000 * 2 / 3
 }
 
+/// The suspicion time if no global session shortens it.
+fn sync_suspicion_us(options: &RunOptions) -> u64 {
+    (sync_us(options) / 4).max(options.tick_ms * 1250).max(1_000_000)
+}
+
 /// When learners probe the voters about a silent leader.
 fn suspicion_us(options: &RunOptions) -> u64 {
-    let by_sync_limit = (sync_us(options) / 4).max(options.tick_ms * 1250).max(1_000_000);
-    by_sync_limit.min((options.session_timeout_ms * 1000 / 3).max(2_500_000))
+    sync_suspicion_us(options).min((options.session_timeout_ms * 1000 / 3).max(2_500_000))
 }
 
 /// A hold ends `syncLimit` after the last lease grant, which can be half a tick older than the leader's last packet. See
@@ -228,6 +232,7 @@ impl World {
         self.run_for(POLL_US);
         let mut survivors = self.connected_clients();
         let sessions: Vec<SessionId> = survivors.iter().map(|(c, _)| self.clients[*c].session.id()).collect();
+        let has_global_session = sessions.iter().any(|session| self.check.model.sessions.contains_key(session));
         for (c, _) in &survivors {
             let is_loaded = self.options.commit_log_count >= LOADED_WINDOW_MIN
                 && self.options.knobs.snapshot_us <= LOADED_SNAPSHOT_US_MAX;
@@ -247,6 +252,13 @@ impl World {
         survivors.retain(|(_, (_, server))| is_long || !self.options.observer_masters || *server < voters);
         let has_time = drill == Drill::LeaderKilled || observers_have_time(&self.options);
         survivors.retain(|(_, (_, server))| has_time || *server < voters);
+
+        // The other voters do not know a local session's timeout.
+        let needs_global_session = suspicion_us(&self.options) < sync_suspicion_us(&self.options);
+        if drill != Drill::LeaderKilled && needs_global_session && !has_global_session {
+            survivors.clear();
+        }
+
         for (c, conn) in survivors {
             let is_killed = drill == Drill::LeaderKilled;
             self.check.count(if is_killed {
