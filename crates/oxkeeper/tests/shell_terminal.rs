@@ -123,6 +123,7 @@ fn colours_are_for_terminals_that_want_them() {
     terminal.types("status\r");
     let shown = terminal.sees("standalone");
     assert!(!has_colours(&shown), "{shown:?}");
+    terminal.sees("(CONNECTED) 1] ");
     terminal.types("\x04");
     terminal.ends();
     let mut command = shell(server.port, &scratch.0);
@@ -150,6 +151,8 @@ fn nothing_waits_for_a_large_directory() {
     loop {
         terminal.types("get /large/on\t\r");
         let (_, answer) = terminal.0.exp_regex("Node does not exist|special data").unwrap();
+        // Until the next prompt, the terminal itself would consume Ctrl-D.
+        terminal.sees("[zk: ");
         if answer == "special data" {
             break;
         }

@@ -47,6 +47,7 @@ fn watch_and_top_go_on_until_a_key_and_leave_the_terminal_as_it_was() {
     }
     window.types("get /one\r");
     window.shows("\nnew\n");
+    window.shows("(CONNECTED) 5]");
     window.types("\x04");
     window.ends();
 
