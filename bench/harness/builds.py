@@ -44,11 +44,12 @@ def curator_classpath() -> str:
     return f"{directory}/lib/*"
 
 
-def java(source: Path, classpath: str) -> list[str]:
-    """Returns the arguments with which `java` runs the class."""
+def java(source: Path, classpath: str, *dependencies: Path) -> list[str]:
+    """Returns the arguments with which `java` runs the class. `dependencies` are the other sources that it needs."""
+    sources = {source, *dependencies}
     with locked(f"clients/{source.parent.name}") as directory:
-        if is_stale(directory / f"{source.stem}.class", source):
-            subprocess.run(["javac", "-nowarn", "-d", directory, "-cp", classpath, source], check=True)
+        if any(is_stale(directory / f"{file.stem}.class", file) for file in sources):
+            subprocess.run(["javac", "-nowarn", "-d", directory, "-cp", classpath, *sources], check=True)
 
     return ["-cp", f"{directory}:{classpath}", source.stem]
 

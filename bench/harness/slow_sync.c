@@ -18,8 +18,9 @@ static void delay(void) {
         return;
     }
 
+    // Even a sleep of zero would last as long as the timer slack.
     long micros;
-    if (fscanf(file, "%ld", &micros) == 1) {
+    if (fscanf(file, "%ld", &micros) == 1 && micros > 0) {
         struct timespec rest = {micros / 1000000, micros % 1000000 * 1000};
         while (nanosleep(&rest, &rest) != 0 && errno == EINTR) {
         }
