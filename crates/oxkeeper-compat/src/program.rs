@@ -16,6 +16,7 @@ const SLOTS: usize = 4;
 
 /// Bytes: a longer request might be too long for the server, which would close the connection.
 const BURST_REQUEST_BYTES_MAX: usize = 500_000;
+const DEEP_BURST_REQUEST_BYTES_MAX: usize = 2000;
 
 /// Kinds of requests, with how often each comes in an ordinary program.
 const KINDS: &[(Kind, u32)] = &[
@@ -217,7 +218,10 @@ impl Generator {
     /// A pipeline of requests. It excludes auth and sasl, which ZooKeeper serves ahead of queued requests, and anything
     /// that closes the connection, since queued responses may then be lost.
     fn burst(&mut self, slot: usize) -> Step {
-        let n = 2 + self.rng.below(6);
+        let is_deep = self.rng.chance(20);
+        let n = 2 + self.rng.below(if is_deep { 120 } else { 6 });
+        // The player reads no response until it has sent everything.
+        let bytes_max = if is_deep { DEEP_BURST_REQUEST_BYTES_MAX } else { BURST_REQUEST_BYTES_MAX };
         let mut requests = Vec::new();
         while requests.len() < n {
             let request = match KINDS[self.rng.weighted(&self.theme.weights.clone())].0 {
@@ -231,7 +235,7 @@ impl Generator {
             if request.writes_below(path::QUOTA) {
                 continue;
             }
-            if request.body(Zxid(0)).len() < BURST_REQUEST_BYTES_MAX && departures::when_pipelined(&request).is_none() {
+            if request.body(Zxid(0)).len() < bytes_max && departures::when_pipelined(&request).is_none() {
                 requests.push(request);
             }
         }

@@ -3,6 +3,7 @@
 use crate::admission_io::AdmissionEvent;
 use crate::leadership::TransferGoal;
 use crate::lease_io::LeaseEvent;
+use crate::read::pipelined::PipelinedRead;
 use bytes::Bytes;
 use oxkeeper_proto::client::ConnectRequest;
 use oxkeeper_tree::{ImageId, Tree};
@@ -47,6 +48,8 @@ pub enum Event {
     Admission(AdmissionEvent),
     #[doc(hidden)]
     Lease(LeaseEvent),
+    #[doc(hidden)]
+    Read(Box<PipelinedRead>),
 }
 
 impl From<Input> for Event {

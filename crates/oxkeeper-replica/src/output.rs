@@ -4,6 +4,7 @@ use crate::admission_io::AdmissionEffects;
 use crate::audit::AuditRecord;
 use crate::leadership::{FailoverEvent, FinishedCommand, TransferEvent, TransferResult};
 use crate::lease_io::LeaseEffects;
+use crate::read::pipelined::ReadEffects;
 use crate::report::{DigestMismatch, QuotaExceeded};
 use oxkeeper_proto::election::Notification;
 use oxkeeper_proto::frame;
@@ -50,6 +51,8 @@ pub struct Signals {
     pub admission: AdmissionEffects,
     #[doc(hidden)]
     pub leases: LeaseEffects,
+    #[doc(hidden)]
+    pub reads: ReadEffects,
 }
 
 /// Work for the disk, the sockets and the logs. Released programs build it with struct literals: new fields belong in
@@ -197,16 +200,19 @@ impl Outputs {
     /// Appends a frame whose body `write` encodes. Once a response is withheld because the session has moved, so are
     /// all later ones: clients match responses to requests by order.
     pub fn send(&mut self, conn: ConnId, is_reply: bool, write: impl FnOnce(&mut Vec<u8>)) {
-        let withholds = |control: &Control| match control {
-            Control::Close { conn: closed, reason: CloseReason::SessionMoved } => *closed == conn,
-            _ => false,
-        };
-        if self.controls.iter().any(withholds) {
+        if self.withholds(conn) {
             return;
         }
         let start = self.frames.len();
         frame::append(&mut self.frames, write);
         self.deliveries.push(Delivery { conn, range: start..self.frames.len(), is_reply });
+    }
+    #[inline]
+    pub(crate) fn withholds(&self, conn: ConnId) -> bool {
+        self.controls.iter().any(|control| match control {
+            Control::Close { conn: closed, reason: CloseReason::SessionMoved } => *closed == conn,
+            _ => false,
+        })
     }
     pub fn send_packet(&mut self, link: LinkId, packet: Packet) {
         self.peers.push(PeerOutput::Send { link, packet });

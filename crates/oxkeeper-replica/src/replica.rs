@@ -9,7 +9,6 @@ use crate::options::{Options, Setup};
 use crate::output::{CloseReason, Effects, Outputs, Signals};
 use crate::pipeline::flight::{ClientSync, Flight, Origin};
 use crate::pipeline::prep::PrepRequest;
-use crate::pipeline::reply::send_sync_reply;
 use crate::pipeline::writes::Writes;
 use crate::reaper::Reaper;
 use crate::reconfigure;
@@ -80,6 +79,7 @@ impl Replica {
     /// Whether [`Replica::apply`] has work to do.
     pub fn has_committed(&self) -> bool {
         self.service.flight.has_due()
+            || self.service.clients.has_due_reads()
             || self.service.snapshots.has_released()
             || self.can_start_snapshot()
             || self.ensemble.as_ref().is_some_and(Ensemble::needs_write_lock)
@@ -88,14 +88,13 @@ impl Replica {
     /// Applies up to [`Options::apply_batch_max`] committed transactions. The I/O layer must put the deliveries into the
     /// outboxes before it releases the write lock. In an ensemble there may be effects for the disk and the peers too.
     pub fn apply(&mut self, state: &mut State, watches: &mut WatchTable, now: Now, effects: &mut Effects) {
-        let tree = &mut state.tree;
         if let Some(ensemble) = &mut self.ensemble {
-            ensemble.before_apply(tree, now, &mut self.service, effects);
+            ensemble.before_apply(&mut state.tree, now, &mut self.service, effects);
         }
         let first_delivery = effects.io.deliveries.len();
-        self.service.apply_batch(tree, watches, now, &mut effects.io);
-        let has_memory_changed = self.service.space.measure(tree);
-        let cx = &mut Step::new(tree, now, effects);
+        self.service.apply_batch(state, watches, now, effects);
+        let has_memory_changed = self.service.space.measure(&state.tree);
+        let cx = &mut Step::new(&state.tree, now, effects);
         if let Some(ensemble) = &mut self.ensemble {
             if has_memory_changed {
                 ensemble.review_space(cx, &mut self.service);
@@ -103,11 +102,12 @@ impl Replica {
             if !cx.out.digest_mismatches.is_empty() {
                 ensemble.on_digest_mismatch(cx, &mut self.service);
             }
-            ensemble.advance_failover(cx, &mut self.service, watches);
+            ensemble.advance_failover(cx, &mut self.service, state, watches);
         }
         for request in self.service.clients.resume_local_requests(cx, first_delivery) {
             self.on_request(cx, request);
         }
+        let tree = &mut state.tree;
         self.service.snapshots.thaw_released(tree, now.monotonic);
         if let Some(ensemble) = &mut self.ensemble {
             ensemble.after_apply(tree, now, &mut self.service, effects);
@@ -193,7 +193,16 @@ impl Replica {
     fn on_event(&mut self, cx: &mut Step, event: Event) {
         let service = &mut self.service;
         match (event, &mut self.ensemble) {
-            (Event::Input(input), _) => self.on_input(cx, input),
+            (Event::Input(input), _) => {
+                // Here, because a hold may replay or drop these inputs.
+                match input {
+                    Input::Connect { conn, .. } => service.clients.reads.open(conn),
+                    Input::Disconnected { conn } => service.clients.reads.close(conn),
+                    _ => {}
+                }
+                self.on_input(cx, input);
+            }
+            (Event::Read(read), _) => service.clients.reads.push(*read),
             (Event::TransferLeadership(goal), _) => {
                 cx.signals.transfer_result = self.request_transfer(cx.now, goal, None, cx.out)
             }
@@ -363,7 +372,9 @@ impl Replica {
     fn order_sync(&mut self, cx: &mut Step, sync: ClientSync) {
         match &mut self.ensemble {
             Some(ensemble) => ensemble.on_client_sync(cx, &mut self.service, sync),
-            None if self.service.flight.is_empty() => send_sync_reply(&sync, cx.tree.last_processed(), cx.out),
+            None if self.service.flight.is_empty() && !self.service.clients.has_due_reads() => {
+                self.service.clients.respond_to_sync(&sync, cx.tree.last_processed(), cx.out)
+            }
             None => self.service.flight.push_sync(sync, 0),
         }
     }

@@ -1,9 +1,9 @@
 //! The components that every server has, standalone or not, and the stages of a write that span several of them.
 
-use crate::clients::{Clients, Deferred};
+use crate::clients::{Clients, Deferred, ReadStep};
 use crate::input::Now;
 use crate::options::Options;
-use crate::output::{Mode, Outputs};
+use crate::output::{Effects, Mode, Outputs};
 use crate::pipeline::flight::{Due, Flight, Origin, Proposed};
 use crate::pipeline::prep::PrepRequest;
 use crate::pipeline::writes::Writes;
@@ -11,6 +11,7 @@ use crate::reaper::Reaper;
 use crate::reconfigure;
 use crate::snapshots::Snapshots;
 use crate::space::{self, Shortage, Space};
+use crate::state::State;
 use crate::step::Step;
 use crate::watch::WatchTable;
 use oxkeeper_proto::txn::Txn;
@@ -76,20 +77,35 @@ impl Service {
         self.snapshots.on_logged(bytes, tree, out);
     }
 
-    /// Applies up to [`Options::apply_batch_max`] committed transactions, and responds to the syncs between them.
-    pub fn apply_batch(&mut self, tree: &mut Tree, watches: &mut WatchTable, now: Now, out: &mut Outputs) {
-        let (mut work, first_delivery) = (0, out.deliveries.len());
+    /// Applies up to [`Options::apply_batch_max`] committed transactions, and responds to the syncs and reads between them.
+    pub fn apply_batch(&mut self, state: &mut State, watches: &mut WatchTable, now: Now, effects: &mut Effects) {
+        let out = &mut effects.io;
+        let mut budget = APPLY_WORK_MAX;
+
         for _ in 0..self.options.apply_batch_max {
+            if !self.clients.reads.is_empty() {
+                let step =
+                    &mut ReadStep { state, options: &self.options, watches, out, effects: &mut effects.signals.reads };
+                self.clients.serve_reads(step, &self.flight, &mut budget);
+                if budget == 0 {
+                    break;
+                }
+            }
+
+            let first_delivery = out.deliveries.len();
+            let mut work = 0;
             match self.flight.pop_due() {
                 None => break,
                 Some(Due::Txn(proposed)) => {
                     work += data_bytes(&proposed.prepared.entry.txn);
-                    self.apply(tree, watches, now, proposed, out);
+                    self.apply(&mut state.tree, watches, now, proposed, out);
                     work += CHANGE_WORK * self.writes.change_count;
                 }
-                Some(Due::Sync(sync)) => self.clients.respond_to_sync(&sync, tree.last_processed(), out),
+                Some(Due::Sync(sync)) => self.clients.respond_to_sync(&sync, state.tree.last_processed(), out),
             }
-            if work + DELIVERY_WORK * (out.deliveries.len() - first_delivery) >= APPLY_WORK_MAX {
+
+            budget = budget.saturating_sub(work + DELIVERY_WORK * (out.deliveries.len() - first_delivery));
+            if budget == 0 {
                 break;
             }
         }
@@ -105,6 +121,7 @@ impl Service {
         out: &mut Outputs,
     ) {
         let entry = &proposed.prepared.entry;
+        let previous = tree.last_processed();
         // Without a leader this is the uncommitted tail of the log, which no client may see.
         let is_visible = !matches!(self.clients.mode(), Mode::Looking | Mode::ReadOnly);
         let is_watched = |path: &str| !is_visible || watches.may_fire(path);
@@ -117,13 +134,16 @@ impl Service {
             self.writes.trigger(watches, &self.options, out);
             self.clients.respond(now, &mut proposed, &applied, out);
         } else if self.clients.is_suspended() {
-            self.clients.defer(Deferred { proposed, applied, changes: self.writes.take_changes() });
+            self.clients.defer(Deferred { proposed, applied, changes: self.writes.take_changes(), previous });
         }
     }
 
     /// Ends a hold: sends the deferred watch events and responses in their usual order, and serves again.
-    pub fn resume(&mut self, cx: &mut Step, watches: &mut WatchTable) {
+    pub fn resume(&mut self, cx: &mut Step, state: &State, watches: &mut WatchTable) {
         for deferred in self.clients.take_deferred() {
+            let step =
+                &mut ReadStep { state, options: &self.options, watches, out: cx.out, effects: &mut cx.signals.reads };
+            self.clients.respond_before(step, &deferred);
             self.writes.trigger_deferred(&deferred.changes, watches, &self.options, cx.out);
             self.clients.respond_deferred(cx.now, deferred, cx.out);
         }

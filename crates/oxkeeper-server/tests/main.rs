@@ -13,6 +13,7 @@ mod large_reads;
 mod legacy;
 mod metrics;
 mod peer_common;
+mod pipelining;
 mod read_barrier_model;
 mod slow_clients;
 mod state_model;

@@ -61,6 +61,7 @@ impl World {
                 trace.note(*now, actor, "log", &[], || text.clone());
                 check.on_logged(h, &text);
             }
+            Observation::Counted(name) => check.count(name),
             Observation::OverBudget(how) => check.fail("Memory", format!("server {} {how}", h + 1)),
             Observation::Step(text) => trace.note(*now, actor, "step", &[], || text),
             // Packets that were in flight when the link closed are discarded.

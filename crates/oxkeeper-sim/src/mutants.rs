@@ -91,6 +91,10 @@ mutants! {
     LeaderOutlastsLease = "leader-outlasts-lease", "a leader serves its clients without evidence of a quorum", "";
     LearnerWithoutLease = "learner-without-lease", "learners serve without a lease", "";
     ReadOvertakesWrite = "read-overtakes-write", "a resumed session is served before its earlier writes are applied", "";
+    PipelinedReadEarly = "pipelined-read-early", "a pipelined read does not wait for the write before it", "ClickHouse 100415";
+    PipelinedReadLate = "pipelined-read-late", "a pipelined read sees the later writes of its batch", "";
+    PipelinedWatchLost = "pipelined-watch-lost", "a pipelined read sets no watch", "";
+    PipelinedReadBeforeEvent = "pipelined-read-before-event", "a pipelined read overtakes earlier watch events", "etcd 15220";
     LateProbeDropped = "late-probe-dropped", "a learner ignores the notifications of a later epoch until its role ends", "";
     SlowReaderUnheard = "slow-reader-unheard", "pings do not count while the server cannot send to a client", "";
     ClaimRenews = "claim-renews", "a claim after a hold counts as session activity", "";

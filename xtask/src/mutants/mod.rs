@@ -12,6 +12,7 @@ mod members;
 mod observers;
 mod operator;
 mod oracle;
+mod pipelining;
 mod replica;
 mod scratch;
 mod server;
@@ -49,6 +50,7 @@ fn all() -> impl Iterator<Item = &'static Mutant> {
         .chain(operator::MUTANTS)
         .chain(admission::MUTANTS)
         .chain(oracle::MUTANTS)
+        .chain(pipelining::MUTANTS)
 }
 
 /// Mutants that the simulator does not run or finds too rarely, by the arguments of `cargo test` that must find each.

@@ -49,7 +49,7 @@ pub const MUTANTS: &[Mutant] = &[
         name: "read-without-look",
         what: "reads are served before the leader's socket is read",
         like: "",
-        edits: &[("server/src/client/requests.rs", "port.core.take_arrived();", "")],
+        edits: &[("server/src/client/requests.rs", "matches!(mode, Mode::Follower | Mode::Observer)", "false")],
     },
     Mutant {
         name: "read-overtakes-write",
@@ -79,8 +79,8 @@ pub const MUTANTS: &[Mutant] = &[
         like: "etcd 15220",
         edits: &[(
             "server/src/core/event_loop.rs",
-            "self.deliver();\n        drop(state);",
-            "drop(state);\n        self.deliver();",
+            "self.deliver(locked.micros);\n        drop(state);",
+            "drop(state);\n        self.deliver(locked.micros);",
         )],
     },
     Mutant {

@@ -58,6 +58,17 @@ impl Forwarded {
         origin.unwrap_or(Origin::Elsewhere)
     }
 
+    /// The connection whose request became this transaction. During a suspension that need not be its oldest.
+    pub fn connection_of(&self, entry: &TxnEntry) -> Option<ConnId> {
+        if matches!(entry.txn, Txn::CreateSession { .. }) {
+            return None;
+        }
+        self.writes.get(&entry.header.session)?.iter().find_map(|origin| match origin {
+            Origin::Client { conn, xid, .. } if xid.0 == entry.header.cxid => Some(*conn),
+            _ => None,
+        })
+    }
+
     pub fn push_sync(&mut self, request: Submitted) {
         self.syncs.push_back(request);
     }

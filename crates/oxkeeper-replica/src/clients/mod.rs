@@ -14,6 +14,7 @@ mod held;
 mod leased;
 mod liveness;
 mod local;
+mod reads;
 mod relay;
 mod requests;
 mod resumption;
@@ -24,6 +25,7 @@ mod tests;
 
 pub(crate) use forwarded::Handshake;
 pub(crate) use handshake::Admission;
+pub(crate) use reads::ReadStep;
 pub(crate) use relay::MOVED;
 pub(crate) use suspension::Deferred;
 
@@ -45,6 +47,7 @@ use local::LocalRequests;
 use oxkeeper_tree::Tree;
 use oxkeeper_types::{ConnId, ErrorCode, Millis, OpCode, SessionId};
 use oxkeeper_zab::{LinkId, RoleChange};
+use reads::WaitingReads;
 use relay::Relay;
 use resumption::Resumptions;
 use sessions::Sessions;
@@ -112,6 +115,7 @@ pub(crate) struct Clients {
     upgrades_local: bool,
     local: LocalRequests,
     forwarded: Forwarded,
+    pub reads: WaitingReads,
     relay: Relay,
     resumptions: Resumptions,
     lease: ServerLease,
@@ -145,6 +149,7 @@ impl Clients {
             upgrades_local: false,
             local: LocalRequests::default(),
             forwarded: Forwarded::default(),
+            reads: WaitingReads::default(),
             relay: Relay::default(),
             resumptions: Resumptions::default(),
             lease: ServerLease::UNLIMITED,

@@ -271,7 +271,8 @@ impl Clients {
             }
             Origin::Client { conn, xid, asked } => {
                 reason = CloseReason::SessionClosed;
-                if !send_reply(conn, xid, asked.as_deref().and_then(Asked::extended), entry, applied, refused, out) {
+                let extended = asked.as_deref().and_then(Asked::extended);
+                if self.admit_response(conn, out) && !send_reply(conn, xid, extended, entry, applied, refused, out) {
                     self.sessions.set_stale(conn);
                 }
                 self.on_responded(conn);
@@ -287,7 +288,9 @@ impl Clients {
     }
 
     pub fn respond_to_sync(&mut self, sync: &ClientSync, last_processed: Zxid, out: &mut Outputs) {
-        send_sync_reply(sync, last_processed, out);
+        if self.admit_response(sync.request.conn, out) {
+            send_sync_reply(sync, last_processed, out);
+        }
         self.on_responded(sync.request.conn);
     }
 

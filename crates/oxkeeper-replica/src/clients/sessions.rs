@@ -12,7 +12,7 @@ use crate::session::unconfirmed::Unconfirmed;
 use crate::session::{ExpiryBuckets, Speaker, Tracker};
 use hashbrown::HashMap;
 use oxkeeper_tree::Tree;
-use oxkeeper_types::{ConnId, ErrorCode, Millis, SessionId, Zxid};
+use oxkeeper_types::{ConnId, ErrorCode, Millis, SessionId, Xid, Zxid};
 use oxkeeper_zab::LinkId;
 use std::collections::VecDeque;
 
@@ -349,6 +349,12 @@ impl Sessions {
         if unanswered.is_empty() {
             unanswered.shrink_to(QUEUE_CAPACITY_KEPT);
         }
+    }
+
+    /// How many of the connection's unanswered requests precede the write `xid`.
+    pub(super) fn unanswered_before(&self, conn: ConnId, xid: Xid) -> Option<usize> {
+        let unanswered = &self.connections.get(&conn)?.unanswered;
+        unanswered.iter().position(|write| !write.is_sync && write.request.xid == xid)
     }
 
     /// Removes the connection's oldest request if it is a sync.

@@ -8,8 +8,7 @@ use super::forwarded::{Forwarded, Handshake};
 use super::{Clients, OwnWrite, Upstream};
 use crate::input::{Input, Now};
 use crate::output::{CloseReason, Mode, Outputs};
-use crate::pipeline::flight::{ClientSync, Origin, Proposed, is_move_record};
-use crate::pipeline::reply::send_sync_reply;
+use crate::pipeline::flight::{Origin, Proposed, is_move_record};
 use crate::session::connect::timeout_ms;
 use crate::step::Step;
 use oxkeeper_proto::client::ConnectRequest;
@@ -41,6 +40,8 @@ pub(crate) struct Deferred {
     pub proposed: Proposed,
     pub applied: Applied,
     pub changes: Vec<Change>,
+    /// The tree's zxid before it.
+    pub previous: Zxid,
 }
 
 impl Clients {
@@ -108,6 +109,7 @@ impl Clients {
     pub fn truncate(&mut self, last: Zxid) -> bool {
         let Some(Suspension { visible, deferred, .. }) = &mut self.suspension else { return true };
         deferred.retain(|deferred| deferred.proposed.prepared.entry.header.zxid <= last);
+        self.reads.truncate(last);
         *visible <= last
     }
 
@@ -144,8 +146,8 @@ impl Clients {
         self.forward_own(upstream, OwnWrite::new(SessionId::NONE, OpCode::Sync, super::SYNC_BODY), out);
     }
 
-    /// Ends the suspension. The owner fires each transaction's watches and calls [`Clients::respond_deferred`], and then
-    /// calls [`Clients::resume`].
+    /// Ends the suspension. For each transaction, the owner calls [`Clients::respond_before`], fires the watches and calls
+    /// [`Clients::respond_deferred`]. Then it calls [`Clients::resume`].
     pub fn take_deferred(&mut self) -> Vec<Deferred> {
         self.suspension.take().map(|suspension| suspension.deferred).unwrap_or_default()
     }
@@ -153,18 +155,13 @@ impl Clients {
     pub fn respond_deferred(&mut self, now: Now, Deferred { proposed, applied, .. }: Deferred, out: &mut Outputs) {
         let entry = &proposed.prepared.entry;
         let origin = self.forwarded.claim(entry);
-        if let Origin::Client { conn, .. } = origin {
-            // The responses to these syncs were lost with the leader. The commit of a later write confirms them.
-            while let Some(request) = self.sessions.pop_unanswered_sync(conn) {
-                send_sync_reply(&ClientSync::answered(request), entry.header.zxid, out);
-            }
-        }
         let refused = super::requests::refusal_of(&applied);
         self.send_response(now, entry, (origin, refused), &applied, out);
     }
 
     /// Serves again. Handshakes and requests without a response are replayed ahead of the held inputs.
     pub fn resume(&mut self, cx: &mut Step) {
+        self.reads.truncate(Zxid::ZERO);
         self.sessions.close_stale(cx.out);
         for conn in self.sessions.count_replays(REPLAYS_MAX) {
             self.sessions.disconnected(conn);

@@ -85,7 +85,12 @@ impl Follower {
         self.run(|clients, cx| {
             clients.on_applied(&proposed.prepared.entry, &mut applied, cx.now, cx.out);
             match clients.is_suspended() {
-                true => clients.defer(Deferred { proposed, applied, changes: Vec::new() }),
+                true => clients.defer(Deferred {
+                    proposed,
+                    applied,
+                    changes: Vec::new(),
+                    previous: Zxid(header.zxid.0 - 1),
+                }),
                 false => clients.respond(cx.now, &mut proposed, &applied, cx.out),
             }
         })
@@ -101,6 +106,14 @@ impl Follower {
     fn resume(&mut self) -> Vec<String> {
         self.run(|clients, cx| {
             for deferred in clients.take_deferred() {
+                let step = &mut ReadStep {
+                    state: &crate::State { tree: Tree::new(TreeOptions::default()) },
+                    options: &Options::default(),
+                    watches: &mut crate::WatchTable::default(),
+                    out: cx.out,
+                    effects: &mut cx.signals.reads,
+                };
+                clients.respond_before(step, &deferred);
                 clients.respond_deferred(cx.now, deferred, cx.out);
             }
             clients.resume(cx);

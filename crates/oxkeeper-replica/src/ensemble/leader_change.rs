@@ -7,6 +7,7 @@ use crate::input::{self, Now, Submitted};
 use crate::leadership::DisconnectReason;
 use crate::output::Outputs;
 use crate::service::Service;
+use crate::state::State;
 use crate::step::Step;
 use crate::transfer::{Action, TransferGoal, TransferResult};
 use crate::watch::WatchTable;
@@ -49,9 +50,9 @@ impl Ensemble {
     }
 
     /// Runs under the write lock, so that the deferred watch events precede every read of the new state.
-    pub fn advance_failover(&mut self, cx: &mut Step, service: &mut Service, watches: &mut WatchTable) {
+    pub fn advance_failover(&mut self, cx: &mut Step, service: &mut Service, state: &State, watches: &mut WatchTable) {
         if !service.flight.has_due() && self.failover.advance(cx, &self.consensus, &mut service.clients) {
-            service.resume(cx, watches);
+            service.resume(cx, state, watches);
             // Other servers may still hold their connections, which a snapshot would close.
             let until = cx.now.monotonic + hold_max(&service.options);
             self.drive(cx, service, Event::KeepHistory { until });

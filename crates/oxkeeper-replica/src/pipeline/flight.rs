@@ -217,8 +217,15 @@ impl Flight {
         sync.confirm <= self.confirmed || overtaken
     }
     pub fn has_due(&self) -> bool {
-        let txn = self.txns.front().is_some_and(|next| next.prepared.entry.header.zxid <= self.released);
-        txn || self.sync_is_due()
+        self.due_txn().is_some() || self.sync_is_due()
+    }
+    /// What [`Flight::pop_due`] returns next, if that is a sync.
+    pub(crate) fn due_sync(&self) -> Option<&ClientSync> {
+        self.syncs.front().filter(|_| self.sync_is_due()).map(|sync| &sync.origin)
+    }
+    /// The oldest transaction, if it may be applied.
+    pub(crate) fn due_txn(&self) -> Option<&Proposed> {
+        self.txns.front().filter(|next| next.prepared.entry.header.zxid <= self.released)
     }
     /// The next item that may be applied or responded to.
     #[inline]

@@ -39,7 +39,6 @@ impl<W: WatchAccess> Reading<'_, W> {
     }
 
     pub(crate) fn register(&self, path: &str, kind: WatchKind) -> Result<(), ErrorCode> {
-        let conn = self.caller.conn;
-        self.watches.with(|table| table.admit(conn, path).map(|()| _ = table.add(conn, path, kind)))
+        self.watches.register(self.caller.conn, path, kind)
     }
 }

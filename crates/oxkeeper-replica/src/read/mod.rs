@@ -11,6 +11,8 @@ mod acl;
 mod children;
 mod data;
 mod multi;
+#[doc(hidden)]
+pub mod pipelined;
 mod session;
 mod sliced;
 mod watches;

@@ -60,6 +60,8 @@ pub struct Connection {
     pub(super) query: Option<PendingQuery>,
     /// The round of the core that the next read waits for, because earlier commits are not applied yet.
     pub(super) waits_for: Option<u64>,
+    /// How many writes and syncs it has submitted.
+    pub(super) submitted_count: u64,
     /// Input that has not been processed yet.
     pending: Vec<u8>,
     /// Whether TLS detection and the handshake are complete, so that any client certificate is known.
@@ -119,6 +121,7 @@ impl Connection {
             sasl: Exchange::NotStarted,
             query: None,
             waits_for: None,
+            submitted_count: 0,
             pending: Vec::new(),
             is_settled,
             readable: false,
@@ -235,7 +238,9 @@ impl Connection {
                 Turn::Again
             });
         }
-        if self.has_too_much_output(port) && !self.link.outbox.is_urgent() {
+        // Responses are collected even for a client that does not read, so that its requests leave the server's window.
+        let takes_input = !self.has_too_much_output(port);
+        if !takes_input && self.sender.order.outstanding() == 0 && !self.link.outbox.is_urgent() {
             return Turn::Open;
         }
         let mut out = std::mem::take(&mut scratch.write);
@@ -245,8 +250,7 @@ impl Connection {
             .absorb(port, drained)
             .and_then(|()| self.check_handshake())
             .and_then(|()| self.check_keeper_support(port))
-            .and_then(|()| self.take_pending(port, scratch, &mut out))
-            .and_then(|()| self.read_and_take(port, scratch, &mut out))
+            .and_then(|()| if takes_input { self.take_input(port, scratch, &mut out) } else { Ok(()) })
             .and_then(|()| self.count_large_input(port, self.pending.len()));
         if let Err(end) = done {
             self.finish(port, end);
@@ -262,6 +266,7 @@ impl Connection {
         match sent {
             Err(error) => self.on_write_error(&error),
             Ok(()) if self.is_over() => Turn::Closed,
+            Ok(()) if !takes_input => Turn::Open,
             Ok(()) if self.stalled_since.is_some() && !self.sender.can_send_more() => Turn::Stalled,
             Ok(()) if self.interrupted || self.is_reading_in_slices() || self.readable && self.may_read(port) => {
                 Turn::Again
@@ -375,6 +380,11 @@ impl Connection {
         port.serving.identify(&port.core.incidents, &self.link, self.protocol.session(), self.protocol.ids());
     }
 
+    fn take_input(&mut self, port: &ClientPort, scratch: &mut Buffers, out: &mut Vec<u8>) -> Result<(), End> {
+        self.take_pending(port, scratch, out)?;
+        self.read_and_take(port, scratch, out)
+    }
+
     /// Processes input that was buffered earlier.
     fn take_pending(&mut self, port: &ClientPort, scratch: &mut Buffers, out: &mut Vec<u8>) -> Result<(), End> {
         if self.pending.is_empty() {
@@ -485,20 +495,18 @@ impl Connection {
 
     pub(super) fn submitted(&mut self, port: &ClientPort, request: InCore, bytes: usize) {
         self.sender.order.submitted_with_size(request, bytes);
-        port.outstanding.fetch_add(1, Relaxed);
+        port.outstanding.fetch_add(usize::from(!request.is_read()), Relaxed);
         port.core.memory.in_flight.fetch_add(bytes, Relaxed);
         self.link.figures.outstanding.store(self.sender.order.outstanding() as u32, Relaxed);
     }
 
     /// Removes the requests in flight from the server-wide counters, since they will get no response.
     fn release_in_flight(&mut self, port: &ClientPort) {
-        let mut abandoned = 0;
+        port.outstanding.fetch_sub(self.sender.order.writes(), Relaxed);
         port.core.memory.in_flight.fetch_sub(self.sender.order.bytes(), Relaxed);
         for request in self.sender.order.abandon() {
-            abandoned += 1;
             port.large_bytes.fetch_sub(request.large_bytes as usize, Relaxed);
         }
-        port.outstanding.fetch_sub(abandoned, Relaxed);
     }
 
     /// Closes the socket and unregisters the connection everywhere.
@@ -533,7 +541,7 @@ impl Connection {
             scratch.unwatching.push_back(self.link.conn);
         }
         if self.known_to_core {
-            scratch.submitted.push(CoreEvent::Input(Input::Disconnected { conn: self.link.conn }));
+            scratch.submitted.push(CoreEvent::Input(Input::Disconnected { conn: self.link.conn }).into());
         }
     }
 }

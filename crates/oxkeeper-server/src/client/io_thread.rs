@@ -8,7 +8,7 @@ use super::large_read::LargeReads;
 use super::port::{ClientPort, Inbox};
 use crate::observability::metrics::bump;
 use crate::observability::traffic::Sampler;
-use crate::shared::core_queue::CoreEvent;
+use crate::shared::core_queue::{CoreEvent, QueuedEvent};
 use crate::shared::hosting::LoadMeter;
 use crate::util::lock::lock;
 use oxkeeper_machine::net::{Event, Poll, Protection, TcpStream};
@@ -58,7 +58,7 @@ pub(crate) struct Buffers {
     pub read: Vec<u8>,
     pub write: Vec<u8>,
     /// Events for the core, submitted once per wake-up.
-    pub submitted: Vec<CoreEvent>,
+    pub submitted: Vec<QueuedEvent>,
     /// The request bytes in `submitted`.
     pub submitted_bytes: usize,
     /// Sessions that were active since the last report to the core.
@@ -192,7 +192,7 @@ impl IoThread {
     }
 
     /// One iteration on the host's thread. Returns the time until the next is due.
-    pub(super) fn run_as_guest(&mut self, events: &mut Vec<CoreEvent>) -> Duration {
+    pub(super) fn run_as_guest(&mut self, events: &mut Vec<QueuedEvent>) -> Duration {
         self.iterate(Duration::ZERO, None);
         events.append(&mut self.scratch.submitted);
         self.scratch.submitted_bytes = 0;
@@ -258,7 +258,7 @@ impl IoThread {
         match self.scratch.submitted.is_empty() {
             // A hosted link may have queued packets.
             true if self.index == 0 => self.port.core.help(),
-            _ => self.port.core.put_and_work(&mut self.scratch.submitted),
+            _ => self.port.core.enqueue_and_work(&mut self.scratch.submitted),
         }
         self.scratch.submitted_bytes = 0;
     }
@@ -480,7 +480,7 @@ impl IoThread {
         }
         self.last_touch = now;
         let touched = std::mem::take(&mut self.scratch.touched);
-        self.scratch.submitted.push(CoreEvent::Input(Input::Touched(touched)));
+        self.scratch.submitted.push(CoreEvent::Input(Input::Touched(touched)).into());
         for (_, connection) in &mut self.connections {
             if std::mem::take(&mut connection.touched) {
                 connection.activity.reported_at = now;

@@ -19,7 +19,7 @@ use oxkeeper_replica::keeper::KeeperRead;
 use oxkeeper_replica::pipeline::route::{Route, route};
 use oxkeeper_replica::read::{ReadDone, ReadRequest};
 use oxkeeper_replica::{Mode, State};
-use oxkeeper_types::{ErrorCode, OpCode, Stat, Xid, Zxid};
+use oxkeeper_types::{ErrorCode, OpCode, SessionId, Stat, Xid, Zxid};
 use std::borrow::Cow;
 use std::net::SocketAddr;
 
@@ -269,17 +269,16 @@ impl Connection {
         bump(&self.link.figures.sent, 1);
         self.link.figures.answers(op, xid.0);
     }
+}
 
-    /// For a read that failed with `BadArguments`, which has only one cause for these types.
-    #[cold]
-    pub(super) fn log_oversized_response(&self, op: OpCode) {
-        if matches!(op, OpCode::MultiRead | OpCode::GetChildren2) {
-            tracing::warn!(
-                "session {}: refused a {} with BadArguments: its response would exceed the size limit. Read fewer nodes \
-                 at once (in ClickHouse, lower max_block_size)",
-                self.protocol.session(),
-                if op == OpCode::MultiRead { "multiRead" } else { "list" }
-            );
-        }
+/// For a read that failed with `BadArguments`, which has only one cause for these types.
+#[cold]
+pub(super) fn log_oversized_response(session: SessionId, op: OpCode) {
+    if matches!(op, OpCode::MultiRead | OpCode::GetChildren2) {
+        tracing::warn!(
+            "session {session}: refused a {} with BadArguments: its response would exceed the size limit. Read fewer nodes \
+             at once (in ClickHouse, lower max_block_size)",
+            if op == OpCode::MultiRead { "multiRead" } else { "list" }
+        );
     }
 }

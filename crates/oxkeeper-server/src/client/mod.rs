@@ -13,6 +13,7 @@ pub(crate) mod keeper;
 mod large_read;
 mod lease;
 mod limits;
+mod pipelining;
 pub mod port;
 mod protocol;
 mod query;
@@ -25,6 +26,7 @@ mod waiting_writes;
 
 pub use descriptor_budget::connections_under_limit;
 pub(crate) use protocol::Identity;
+pub(crate) use requests::log_refused_read;
 
 #[doc(hidden)]
 pub use crate::shared::connection::order;

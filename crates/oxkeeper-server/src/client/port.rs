@@ -18,7 +18,7 @@ use crate::shared::views::Views;
 use crate::util::lock::lock;
 use hashbrown::HashMap;
 use oxkeeper_machine::net::{TcpStream, Waker};
-use oxkeeper_machine::sync::atomic::AtomicUsize;
+use oxkeeper_machine::sync::atomic::{AtomicBool, AtomicUsize};
 use oxkeeper_machine::sync::mpsc::Sender;
 use oxkeeper_machine::sync::{Arc, Mutex};
 use oxkeeper_proto::frame::FourLetterWord;
@@ -113,6 +113,8 @@ pub struct ClientPort {
     pub(crate) views: Views,
     /// The work that a connection may do before the others get their turn; see [`oxkeeper_replica::read`].
     pub(crate) turn_work_max: usize,
+    /// Whether the core takes pipelined reads.
+    pub(crate) pipelines_reads: AtomicBool,
     /// The admin thread's queue.
     pub admin: Sender<Command>,
     unread: Mutex<Unread>,
@@ -148,6 +150,7 @@ impl ClientPort {
             path_stats: OnceLock::new(),
             views: Views::default(),
             turn_work_max: SLICE_BYTES,
+            pipelines_reads: AtomicBool::new(false),
             admission: Mutex::default(),
             sasl: None,
             sasl_workers: Workers::default(),

@@ -47,6 +47,8 @@ struct Reading<'s> {
     state: Option<RwLockReadGuard<'s, State>>,
     namespaces: Option<MutexGuard<'s, Namespaces>>,
     tally: Tally<'s>,
+    /// How many reads went to the core.
+    pipelined: usize,
 }
 
 /// Without a leader no request gets a response, so that no client trusts its session for longer than with ZooKeeper. The
@@ -70,6 +72,16 @@ pub(super) fn check_restored(op: OpCode, done: ReadDone) -> Result<(), End> {
     Ok(())
 }
 
+/// Logs a read that failed through the client's fault, if the error code does not explain it.
+#[inline]
+pub(crate) fn log_refused_read(session: SessionId, op: OpCode, done: ReadDone) {
+    if let Some(why) = done.malformed {
+        tracing::info!("session {session}: {} cannot be decoded: {why}", op.name());
+    } else if done.error == ErrorCode::BadArguments {
+        super::keeper::log_oversized_response(session, op);
+    }
+}
+
 impl Connection {
     /// Processes messages from the front of `bytes` until one must wait. Returns the number of bytes consumed.
     pub(super) fn take_requests(
@@ -85,7 +97,8 @@ impl Connection {
         let has_limits = port.core.incidents.limits.generation() != 0;
         scratch.sampler.advance(start);
         let mut reading = Reading::default();
-        let (mut consumed, submitted_before) = (self.protocol.keeper.discard(bytes.len()), scratch.submitted.len());
+        let mut consumed = self.protocol.keeper.discard(bytes.len());
+        let submitted_before = scratch.submitted.len();
         let result = loop {
             if consumed == bytes.len() {
                 break Ok(());
@@ -94,9 +107,7 @@ impl Connection {
                 self.interrupted = true;
                 break Ok(());
             }
-            let saturated = self.sender.order.outstanding() > 0
-                && (port.outstanding.load(Relaxed) > port.options.outstanding_max
-                    || port.core.memory.window() > Window::Open);
+            let saturated = self.sender.order.outstanding() > 0 && self.is_saturated(port);
             let (message, length) = match self.protocol.decode(&bytes[consumed..], &self.sender.order, saturated) {
                 Ok(Some(decoded)) => decoded,
                 Ok(None) => break Ok(()),
@@ -133,7 +144,7 @@ impl Connection {
                 Err(end) => break Err(end),
             }
         };
-        reading.tally.submitted = (scratch.submitted.len() - submitted_before) as u64;
+        reading.tally.submitted = (scratch.submitted.len() - submitted_before - reading.pipelined) as u64;
         drop((reading.state, reading.namespaces));
         self.account(port, &reading.tally, consumed, &bytes[consumed..], start);
         result.map(|()| consumed)
@@ -191,7 +202,7 @@ impl Connection {
         port.serving.identify(&port.core.incidents, &self.link, SessionId::NONE, self.protocol.ids());
         let op = OpCode::CreateSession.number();
         self.submitted(port, InCore { xid: Xid(0), op, since: now, large_bytes: 0 }, 0);
-        scratch.submitted.push(CoreEvent::Opened(self.link.clone(), request));
+        scratch.submitted.push(CoreEvent::Opened(self.link.clone(), request).into());
         Ok(())
     }
 
@@ -220,6 +231,16 @@ impl Connection {
         }
         let action = self.protocol.dispatch(&request, &port.serving.options.auth, out);
         match action.map_err(|error| self.reject(port, &error))? {
+            Action::Read(op) if !self.may_respond_locally() => {
+                (reading.state, reading.namespaces) = (None, None);
+                if reading.pipelined == 0 {
+                    // The commits that arrived before this input must reach the core first.
+                    port.core.take_arrived();
+                }
+                let is_taken = self.pipeline_read(port, scratch, (op, request), now);
+                reading.pipelined += usize::from(is_taken);
+                Ok(is_taken)
+            }
             Action::Read(op) => self.read(port, scratch, (op, request), reading, out),
             Action::Submit(OpCode::Multi) => match self.protocol.keeper.multi_body(&request) {
                 Ok(body) => {
@@ -377,11 +398,7 @@ impl Connection {
         bytes: usize,
     ) {
         let ReadRequest { xid, op, body } = request;
-        if let Some(why) = done.malformed {
-            tracing::info!("session {}: {} cannot be decoded: {why}", self.protocol.session(), op.name());
-        } else if done.error == ErrorCode::BadArguments {
-            self.log_oversized_response(op);
-        }
+        log_refused_read(self.protocol.session(), op, done);
         self.link.figures.last_zxid.store(zxid.0, Relaxed);
         if let Some(stats) = port.path_stats.get() {
             stats.record(op, body);
@@ -435,16 +452,20 @@ impl Connection {
         if let Some(stats) = port.path_stats.get() {
             stats.record(op, body);
         }
+        self.submitted_count += 1;
         scratch.submitted_bytes += frame_bytes;
         port.serving.history.backlog.grow(body.len());
-        scratch.submitted.push(CoreEvent::Input(Input::Submit(Submitted {
-            conn: self.link.conn,
-            session: self.protocol.session(),
-            xid,
-            op,
-            body: scratch.bodies.copy(body),
-            auth: self.protocol.ids().clone(),
-        })));
+        scratch.submitted.push(
+            CoreEvent::Input(Input::Submit(Submitted {
+                conn: self.link.conn,
+                session: self.protocol.session(),
+                xid,
+                op,
+                body: scratch.bodies.copy(body),
+                auth: self.protocol.ids().clone(),
+            }))
+            .into(),
+        );
         Ok(true)
     }
 

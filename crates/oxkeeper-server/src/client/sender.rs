@@ -26,13 +26,14 @@ impl Sender {
             return;
         }
         let (now, bytes_before) = (port.serving.clock.now(), self.order.bytes());
+        let writes_before = self.order.writes();
         for _ in 0..replies {
             let request = self.order.answered();
             let latency = (now.monotonic - request.since).0.max(0);
             self.has_late_response |= latency > TOUCH_DELAY_MS_MAX;
             // ZooKeeper counts whatever has no transaction as a read.
-            let is_sync = request.op == OpCode::Sync.number();
-            let summary = if is_sync { &metrics.read_latency } else { &metrics.update_latency };
+            let is_read = request.op == OpCode::Sync.number() || request.is_read();
+            let summary = if is_read { &metrics.read_latency } else { &metrics.update_latency };
             summary.add(latency as u64);
             if port.options.stale_by_latency && latency > i64::from(stats.timeout_ms.load(Relaxed)) {
                 bump(&metrics.stale_replies, 1);
@@ -42,7 +43,7 @@ impl Sender {
                 port.large_bytes.fetch_sub(request.large_bytes as usize, Relaxed);
             }
         }
-        port.outstanding.fetch_sub(replies, Relaxed);
+        port.outstanding.fetch_sub(writes_before - self.order.writes(), Relaxed);
         port.core.memory.in_flight.fetch_sub(bytes_before - self.order.bytes(), Relaxed);
         stats.outstanding.store(self.order.outstanding() as u32, Relaxed);
     }

@@ -4,11 +4,12 @@ use crate::client::port::ClientPort;
 use crate::client::sender::answer;
 use crate::core::budgets::Budgets;
 use crate::core::leases;
+use crate::core::outboxes::Outboxes;
 use crate::core::probe::{Connections, Probe};
 use crate::core::replica::CoreReplica;
 use crate::core::transfer::Transfers;
 use crate::observability::audit_log::AuditQueue;
-use crate::observability::metrics::{Metrics, bump};
+use crate::observability::metrics::Metrics;
 use crate::peer::outputs::Peers;
 use crate::persistence::disk_thread::DiskQueue;
 use crate::persistence::snapshot_thread::SnapshotJobs;
@@ -24,7 +25,6 @@ use oxkeeper_machine::sync::atomic::Ordering::Relaxed;
 use oxkeeper_replica::output::Mode;
 use oxkeeper_replica::report::DigestMismatch;
 use oxkeeper_replica::{Control, Effects, Event, Input, Now, Replica, State};
-use oxkeeper_types::limits::OUTBOX_BYTES_MAX;
 use oxkeeper_types::persist::Persist;
 use oxkeeper_types::{ConnId, Millis, Zxid};
 use std::collections::VecDeque;
@@ -58,6 +58,7 @@ pub(crate) struct EventLoop<R = Replica> {
     replica: R,
     snapshots: SnapshotJobs,
     links: Connections,
+    outboxes: Outboxes,
     probe: Probe,
     transfers: Transfers,
     /// `None` on a standalone server.
@@ -80,10 +81,12 @@ pub(crate) struct EventLoop<R = Replica> {
 
 impl<R: CoreReplica + 'static> EventLoop<R> {
     pub fn new(share: CoreShare, replica: R, snapshots: SnapshotJobs, peers: Option<Peers>) -> EventLoop<R> {
+        share.port.pipelines_reads.store(replica.serves_reads(), Relaxed);
         EventLoop {
             replica,
             snapshots,
             links: Connections::default(),
+            outboxes: Outboxes::new(share.port.clone()),
             probe: Probe::new(share.metrics.clone(), share.serving.clock, share.serving.role()),
             peers,
             transfers: Transfers::default(),
@@ -160,6 +163,7 @@ impl<R: CoreReplica + 'static> EventLoop<R> {
                         *lock(&self.share.metrics.quorum.local_sessions) = self.replica.local_sessions();
                     }
                     *lock(&self.share.metrics.pipeline.writes) = Arc::new(self.replica.write_stats());
+                    lock(&self.share.metrics.of_core().reads).clone_from(&self.effects.signals.reads.namespaces);
                     // The requester may have timed out.
                     drop(to.send(self.replica.report()));
                 }
@@ -186,7 +190,7 @@ impl<R: CoreReplica + 'static> EventLoop<R> {
         self.transfers.limit_held(&self.share.queue.transfer, submitted_bytes);
         self.log_quotas(now.monotonic);
         self.budgets.log_refusals(self.replica.shortage(), &self.share.queue.incidents.journal, now.monotonic);
-        self.deliver();
+        self.deliver(began.micros);
         self.dispatch();
         self.probe.dispatched();
         self.transfers.report();
@@ -294,7 +298,7 @@ impl<R: CoreReplica + 'static> EventLoop<R> {
         self.budgets.measure(&self.share.queue.memory, &state.tree, &mut watches, now.monotonic);
         drop(watches);
         let applied = state.tree.last_processed();
-        self.deliver();
+        self.deliver(locked.micros);
         drop(state);
         self.probe.applied(locked, applied, &self.effects.io, &self.links);
         if let Some(audit) = &self.share.audit {
@@ -340,42 +344,9 @@ impl<R: CoreReplica + 'static> EventLoop<R> {
         }
     }
 
-    fn deliver(&mut self) {
-        let EventLoop { effects: Effects { io: out, signals, .. }, links, dirty, share, .. } = self;
-        for delivery in &out.deliveries {
-            let Some(link) = links.get(&delivery.conn) else {
-                let stale = delivery.is_reply && share.port.options.stale_by_connection;
-                bump(&share.metrics.core.stale_replies, u64::from(stale));
-                continue;
-            };
-            let frame = &out.frames[delivery.range.clone()];
-            let (mut overflows, mut has_grown) = (false, false);
-            let newly = link.outbox.put(|waiting| {
-                if waiting.bytes.len() + frame.len() > OUTBOX_BYTES_MAX && !waiting.overflowed {
-                    overflows = true;
-                    waiting.overflowed = true;
-                    waiting.bytes = Vec::new();
-                }
-                if !waiting.overflowed {
-                    waiting.bytes.extend_from_slice(frame);
-                    waiting.frames += 1;
-                    waiting.replies += usize::from(delivery.is_reply);
-                    has_grown = share.port.count_outbox(link, waiting);
-                }
-            });
-            if has_grown {
-                share.port.evict_if_short();
-            }
-            if delivery.is_reply && link.figures.session.load(Relaxed) != 0 {
-                // The zxid and the error follow the length and the xid.
-                let zxid = frame[8..16].try_into().expect("a reply has a header");
-                link.figures.last_zxid.store(i64::from_be_bytes(zxid), Relaxed);
-                link.figures.refused.store(frame[16..20] != [0; 4], Relaxed);
-            }
-            if newly || overflows {
-                dirty[link.thread].push(link.conn);
-            }
-        }
+    fn deliver(&mut self, began: u64) {
+        let EventLoop { effects: Effects { io: out, signals, .. }, links, dirty, share, outboxes, .. } = self;
+        outboxes.deliver(links, out, &mut signals.reads.served, began, dirty);
         if let Some(accepts_writes) = signals.keeper_writes.take() {
             share.port.on_new_leader(accepts_writes);
         }
@@ -436,6 +407,11 @@ impl<R: CoreReplica + 'static> Core for EventLoop<R> {
         }
         if self.share.queue.supervisor.is_halted() {
             return true;
+        }
+        if self.outboxes.has_sliced_reads() {
+            self.outboxes.run_slice(&mut self.links, &mut self.effects.signals.reads.namespaces, &mut self.dirty);
+            // The next slice follows whatever has arrived meanwhile.
+            self.share.queue.enqueue(CoreEvent::Input(Input::Tick));
         }
         for event in self.effects.signals.failover_events.drain(..) {
             self.share.metrics.quorum.failovers.record(event);

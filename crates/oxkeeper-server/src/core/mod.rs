@@ -3,7 +3,9 @@
 mod budgets;
 pub mod event_loop;
 mod leases;
+mod outboxes;
 mod probe;
+mod read_metrics;
 pub mod replica;
 mod transfer;
 

@@ -20,6 +20,10 @@ pub trait CoreReplica: Send {
     fn report(&self) -> Report;
     fn write_stats(&self) -> WriteStats;
     fn local_sessions(&self) -> Option<ExpiryBuckets>;
+    /// Whether it takes pipelined reads. If not, a read that waits for a write holds up the connection's later requests.
+    fn serves_reads(&self) -> bool {
+        true
+    }
     /// Lets a wrapper observe the moment at which the core acts on a transfer event.
     fn observe_transfer(&self, _event: TransferEvent) {}
 }

@@ -118,6 +118,9 @@ impl<R: StateMachine> Adapter<R> {
 }
 
 impl<R: StateMachine> CoreReplica for Adapter<R> {
+    fn serves_reads(&self) -> bool {
+        false
+    }
     fn handle(&mut self, state: &State, now: Now, event: Event, effects: &mut Effects) {
         let out = &mut effects.io;
         match event {

@@ -3,7 +3,7 @@
 use crate::client::connection::{Connection, Turn};
 use crate::client::io_thread::Buffers;
 use crate::client::port::ClientPort;
-use crate::shared::core_queue::CoreEvent;
+use crate::shared::core_queue::{CoreEvent, QueuedEvent};
 use oxkeeper_machine::net::Registry;
 use oxkeeper_types::SessionId;
 use std::mem::take;
@@ -23,13 +23,14 @@ impl Scratch {
         let mut buffers = Buffers {
             read: take(&mut self.read),
             write: take(&mut self.write),
-            submitted: take(&mut self.submitted),
+            submitted: self.submitted.drain(..).map(Into::into).collect(),
             submitted_bytes: self.submitted_bytes,
             touched: take(&mut self.touched),
             ..Buffers::default()
         };
         let result = run(&mut buffers);
         let Buffers { read, write, submitted, submitted_bytes, touched, .. } = buffers;
+        let submitted = submitted.into_iter().map(QueuedEvent::narrow).collect();
         *self = Scratch { read, write, submitted, submitted_bytes, touched };
         result
     }

@@ -140,7 +140,7 @@ impl Guest for Intake {
     }
 
     /// The reader thread handles errors, back-pressure and snapshots.
-    fn run(&self, is_closed: bool, _: &mut Vec<CoreEvent>) -> Option<Duration> {
+    fn run(&self, is_closed: bool, _: &mut Vec<QueuedEvent>) -> Option<Duration> {
         let mut decoder = lock(&self.decoder);
         if is_closed || !decoder.is_steady() || self.is_disk_behind() {
             return None;

@@ -47,6 +47,16 @@ impl From<Event> for QueuedEvent {
     }
 }
 
+impl QueuedEvent {
+    /// For released interfaces: a tick takes the place of an event that is no [`CoreEvent`].
+    pub(crate) fn narrow(self) -> CoreEvent {
+        match self {
+            QueuedEvent::Core(event) => event,
+            QueuedEvent::Replica(_) => CoreEvent::Input(Input::Tick),
+        }
+    }
+}
+
 /// A released exhaustive enum: new kinds belong in [`Event`] or [`QueuedEvent`].
 pub enum CoreEvent {
     /// A connect request, which registers the connection with the core.
@@ -84,11 +94,7 @@ pub trait Core: Send {
     fn round(&mut self, events: &mut Vec<CoreEvent>) -> bool;
     /// What the queue calls. By default it runs [`Core::round`], with a tick in place of each event that is no [`CoreEvent`].
     fn round_queued(&mut self, events: &mut Vec<QueuedEvent>) -> bool {
-        let narrow = |event| match event {
-            QueuedEvent::Core(event) => event,
-            QueuedEvent::Replica(_) => CoreEvent::Input(Input::Tick),
-        };
-        self.round(&mut events.drain(..).map(narrow).collect())
+        self.round(&mut events.drain(..).map(QueuedEvent::narrow).collect())
     }
     /// The next timer, on the monotonic clock.
     fn next_deadline(&self) -> Millis;
@@ -161,6 +167,10 @@ impl CoreQueue {
     }
     /// Like [`CoreQueue::put`], but runs one round itself if the core is idle. The caller must hold no lock.
     pub fn put_and_work(&self, events: &mut Vec<CoreEvent>) {
+        self.enqueue_and_work(events);
+    }
+    /// Like [`CoreQueue::put_and_work`], for any events.
+    pub(crate) fn enqueue_and_work(&self, events: &mut Vec<impl Into<QueuedEvent>>) {
         if !events.is_empty() && self.combiner.put_all(events.drain(..).map(Into::into), Who::Bringer) {
             self.work(1);
         }

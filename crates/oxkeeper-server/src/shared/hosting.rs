@@ -4,7 +4,7 @@
 //! event loop, the *host*, also runs the other I/O threads' loops and reads the quorum connections. These *guests* return to
 //! their own threads when the host saturates its core.
 
-use crate::shared::core_queue::CoreEvent;
+use crate::shared::core_queue::QueuedEvent;
 use crate::util::lock::lock;
 use oxkeeper_machine::net::{Registry, Waker};
 use oxkeeper_machine::sync::atomic::{AtomicU32, Ordering::Relaxed};
@@ -23,7 +23,7 @@ pub(crate) trait Guest: Send + Sync {
     fn deregister(&self, registry: &Registry) -> io::Result<()>;
     /// Does a bounded amount of work. The host submits `events`, and then helps the core. Returns the time after which to run
     /// again without an event, or `None` if the guest needs its own thread.
-    fn run(&self, is_closed: bool, events: &mut Vec<CoreEvent>) -> Option<Duration>;
+    fn run(&self, is_closed: bool, events: &mut Vec<QueuedEvent>) -> Option<Duration>;
 }
 
 /// Dropping it returns the guest to its thread.

@@ -42,7 +42,7 @@ impl MemoryLimit {
     }
 
     /// For the writes that this server's clients have in flight. Each is held several times, and by every member.
-    fn window(&self) -> usize {
+    pub(crate) fn window(&self) -> usize {
         self.share(256)
     }
 

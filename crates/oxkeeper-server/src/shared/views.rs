@@ -16,7 +16,11 @@ pub(crate) struct ViewGuard {
 impl Views {
     /// Pins the current state. The caller holds the read lock, so the core sees the pin before its next change.
     pub fn pin(&self, tree: &Tree) -> ViewGuard {
-        let id = tree.view_id();
+        self.pin_id(tree.view_id())
+    }
+
+    /// The same for a caller that has held a lock since it took the ID.
+    pub fn pin_id(&self, id: ViewId) -> ViewGuard {
         lock(&self.0).push(id);
         ViewGuard { id, views: self.clone() }
     }

@@ -114,7 +114,7 @@ impl Gate {
         *self.shut.0.lock().unwrap() = shut;
         self.shut.1.notify_all();
     }
-    fn pass(&self) {
+    pub fn pass(&self) {
         let mut shut = self.shut.0.lock().unwrap();
         while *shut {
             shut = self.shut.1.wait(shut).unwrap();

@@ -55,6 +55,9 @@ impl Checks {
             self.fail("LocalSession", format!("{label} was not upgraded"));
         }
         if pending.asked.is_write() {
+            if zxid == seen {
+                self.fail("SessionOrder", format!("{label} is committed at {zxid}, which an earlier request has seen"));
+            }
             self.on_write(&label, session, pending, reply);
         } else if matches!(pending.asked, Operation::Sync { .. }) {
             self.counts.syncs_checked += 1;

@@ -10,6 +10,7 @@ mod kernel;
 mod lease_mutants;
 mod lease_tap;
 mod log;
+mod read_mutants;
 mod simulation;
 mod sockets;
 mod stack;

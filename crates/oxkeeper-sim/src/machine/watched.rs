@@ -5,13 +5,16 @@ use super::fault_injector::FaultInjector;
 use super::kernel::with;
 use super::lease_mutants::LeaseMutants;
 use super::lease_tap::LeaseTap;
+use super::read_mutants;
 use crate::check::{LearnerRequest, SessionActivity};
 use crate::fault::memory::Budget;
+use crate::mutants::Mutant;
 use crate::old_learner::{OldLearner, Sent};
 use crate::points;
 use crate::swarm::RunOptions;
 use oxkeeper_proto::quorum::{Packet, Revalidate};
 use oxkeeper_replica::output::PeerOutput;
+use oxkeeper_replica::read::pipelined::Response;
 use oxkeeper_replica::report::{Report, WriteStats};
 use oxkeeper_replica::session::ExpiryBuckets;
 use oxkeeper_replica::transfer::TransferEvent;
@@ -64,6 +67,8 @@ pub enum Observation {
     Members(Members),
     /// How the server has exceeded its memory budget.
     OverBudget(String),
+    /// A case that `coverage` counts.
+    Counted(&'static str),
     /// All outputs of a step have been observed.
     EndOfStep,
     Applied {
@@ -82,6 +87,7 @@ pub struct Watched {
     old_learner: Option<(LinkId, OldLearner)>,
     old_learners: bool,
     fault_injector: FaultInjector,
+    planted: Option<Mutant>,
     lease_tap: LeaseTap,
     lease_mutants: Option<LeaseMutants>,
     budget: Option<Budget>,
@@ -118,6 +124,7 @@ impl Watched {
             old_learner: None,
             old_learners: options.old_learners,
             fault_injector: FaultInjector::new(options.planted),
+            planted: options.planted,
             lease_tap: LeaseTap::new(machine),
             lease_mutants: options.planted.map(LeaseMutants::new),
             budget: Budget::of(options, machine),
@@ -350,6 +357,10 @@ impl CoreReplica for Watched {
             }
         }
 
+        if let (Some(mutant), Event::Read(read)) = (self.planted, &mut event) {
+            read_mutants::alter_read(mutant, read);
+        }
+
         self.dispatch(state, now, event, effects);
 
         self.lease_tap.on_failover_events(&effects.signals.failover_events);
@@ -364,6 +375,17 @@ impl CoreReplica for Watched {
         self.observe(Observation::Applied { last: state.tree.last_processed(), digest: state.tree.digest() });
         self.passes(("before a delivery", "after an apply"));
         self.pass_old_learner(&mut effects.io, from[1]);
+        for (_, served) in &effects.signals.reads.served {
+            let is_deferred = effects.io.controls.iter().any(|control| matches!(control, Control::Serve { .. }));
+            self.observe(Observation::Counted(match served.response {
+                Response::Sliced { .. } => "pipelined reads in slices",
+                Response::Complete { .. } if is_deferred => "pipelined reads through a hold",
+                Response::Complete { .. } => "pipelined reads",
+            }));
+        }
+        if let Some(mutant) = self.planted {
+            read_mutants::alter_responses(mutant, state, self.replica.options(), effects);
+        }
         self.fault_injector.tamper_with_deliveries(&mut effects.io);
         self.report_outputs(&mut effects.io, from);
     }

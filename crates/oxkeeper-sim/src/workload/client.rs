@@ -1,6 +1,7 @@
 //! One client: its session, connection and pending requests. Faults make it move, disappear and return.
 
 use super::contender::{Contender, Locks};
+use super::depth::Depth;
 use super::requests::{self, Operation};
 use crate::check::{ClientWatches, Contact, LOCK_DIR};
 use crate::clock::Clock;
@@ -64,6 +65,7 @@ pub struct Client {
     /// Sessions that ended, or were left to expire, and must be gone in the end.
     pub abandoned: Vec<SessionId>,
     random: Random,
+    depth: Depth,
     pending: BTreeMap<u64, Pending>,
     /// The details of the pending requests that use Keeper's extensions.
     keeper_requests: BTreeMap<u64, KeeperRequest>,
@@ -117,6 +119,7 @@ impl Client {
             hasty: false,
             abandoned: Vec::new(),
             random,
+            depth: Depth::new(index, options),
             pending: BTreeMap::new(),
             keeper_requests: BTreeMap::new(),
             next_ticket: 0,
@@ -235,7 +238,11 @@ impl World {
         }
         let room = self.options.pipeline.saturating_sub(client.pending.len());
         let wanted = 1 + client.random.index(self.options.pipeline);
-        for _ in 0..room.min(wanted) {
+        let mut count = room.min(wanted);
+        if !self.healed {
+            count = client.depth.adjust(count);
+        }
+        for _ in 0..count {
             // Every fourth client keeps to ZooKeeper's protocol.
             let uses_keeper = c % 4 != 3 && keeper::is_simulated(&self.options);
             if uses_keeper && self.clients[c].random.chance(12) && self.submit_keeper(c) {

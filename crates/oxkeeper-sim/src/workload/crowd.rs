@@ -48,6 +48,7 @@ impl World {
         for n in 0..requests {
             let (op, request) = match r.below(10) {
                 0 => requests::sync(r),
+                1 | 2 if self.clients[c].watches.len() < 12 => requests::watch(r),
                 1..=3 => requests::read(r),
                 _ => requests::write(r, format!("{c}.flood.{n}").into_bytes()),
             };

@@ -4,6 +4,7 @@ mod burst;
 mod client;
 mod contender;
 mod crowd;
+mod depth;
 pub(crate) mod requests;
 pub(crate) mod slow_reader;
 

@@ -237,6 +237,13 @@ pub fn read(r: &mut Random) -> (Operation, Request) {
     (Operation::Get { path, watch: false }, request)
 }
 
+/// A read that sets a watch whether or not the node exists.
+pub(super) fn watch(r: &mut Random) -> (Operation, Request) {
+    let path = any(r);
+    let request = call::exists(&path, true).request;
+    (Operation::Exists { path, watch: true }, request)
+}
+
 pub fn sync(r: &mut Random) -> (Operation, Request) {
     let path = top(r);
     let request = call::sync(&path).request;

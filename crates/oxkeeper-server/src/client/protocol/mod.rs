@@ -70,7 +70,7 @@ pub(super) struct Request<'a> {
 /// What the connection must do with a request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Action {
-    /// Respond from the local tree.
+    /// Respond from the local tree, after the requests in flight.
     Read(OpCode),
     /// Hand it to the core, and record that in the [`Order`].
     Submit(OpCode),
@@ -223,8 +223,7 @@ impl Protocol {
         let mut reader = Reader::new(frame, self.frame_bytes_max);
         let header = RequestHeader::read(&mut reader).map_err(|_| ProtocolError::MissingHeader(frame.len()))?;
         let route = self.keeper.route(header.op);
-        let class = if matches!(route, Route::Submit(_)) { Class::Core } else { Class::Here };
-        if !order.may_take(class, saturated) {
+        if !order.may_take(class_of(route, order), saturated) {
             return Ok(None);
         }
         let request = Request {
@@ -295,6 +294,21 @@ impl Protocol {
                 Err(ProtocolError::UnknownOp(request.op_number))
             }
         }
+    }
+}
+
+/// [`Class::Here`] makes a request wait for all earlier responses.
+#[inline]
+fn class_of(route: Route, order: &Order) -> Class {
+    match route {
+        // The connection would close before a sliced read is complete.
+        Route::Submit(OpCode::CloseSession) if order.has_reads() => Class::Here,
+        Route::Submit(_) => Class::Core,
+        // Its slices need the current tree. Clients send it before any write.
+        Route::Read(OpCode::SetWatches | OpCode::SetWatches2) => Class::Here,
+        // Once no write is left, a stream of reads returns to the I/O thread.
+        Route::Read(_) if order.writes() > 0 => Class::Core,
+        _ => Class::Here,
     }
 }
 

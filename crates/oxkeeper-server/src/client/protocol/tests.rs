@@ -111,15 +111,26 @@ fn a_four_letter_word_is_recognised_only_as_the_first_input() {
 }
 
 #[test]
-fn only_writes_may_follow_a_write_in_flight() {
+fn only_writes_and_reads_may_follow_a_write_in_flight() {
     let (mut h, write) = (Harness::established(), request(OpCode::SetData, &[]));
     h.order.submitted(InCore { xid: Xid(6), op: OpCode::SetData.number(), since: Millis(0), large_bytes: 0 });
-    for input in [request(OpCode::GetData, &[]), auth("digest"), request(OpCode::Check, &[])] {
+    for input in [request(OpCode::SetWatches, &[]), auth("digest"), request(OpCode::Check, &[])] {
         assert_eq!(h.send(&input).unwrap(), None);
     }
     assert_eq!(h.send(&write).unwrap(), Some(Action::Submit(OpCode::SetData)));
     assert!(h.protocol.decode(&write, &h.order, true).unwrap().is_none(), "the server is saturated");
     assert!(h.out.is_empty());
+    assert_eq!(h.send(&request(OpCode::GetData, &[])).unwrap(), Some(Action::Read(OpCode::GetData)));
+}
+
+#[test]
+fn reads_and_close_wait_once_only_reads_are_in_flight() {
+    let mut h = Harness::established();
+    h.order.submitted(InCore { xid: Xid(6), op: OpCode::GetData.number(), since: Millis(0), large_bytes: 0 });
+    for op in [OpCode::GetData, OpCode::CloseSession] {
+        assert_eq!(h.send(&request(op, &[])).unwrap(), None);
+    }
+
     h.order.answered();
     assert_eq!(h.send(&request(OpCode::GetData, &[])).unwrap(), Some(Action::Read(OpCode::GetData)));
 }

@@ -1,12 +1,12 @@
 //! Orders the requests of one connection. Pure: no sockets, clocks or threads.
 //!
-//! Requests for the core (writes, sync, the handshake) are submitted at once, in order. All others are served by the
-//! I/O thread and must not overtake them: such a request, and every later one, waits until the core has responded. A
-//! client therefore reads its own writes and gets responses in request order (CW014, CW015; the per-session queue of
-//! ZooKeeper's `CommitProcessor`).
+//! Requests for the core (writes, sync, the handshake) are submitted at once, in order, and so are most reads that follow
+//! them. All others are served by the I/O thread and must not overtake them: such a request, and every later one, waits until
+//! the core has responded. A client therefore reads its own writes and gets responses in request order (CW014, CW015; the
+//! per-session queue of ZooKeeper's `CommitProcessor`).
 
 use oxkeeper_types::limits::CONNECTION_REQUESTS_MAX;
-use oxkeeper_types::{Millis, Xid};
+use oxkeeper_types::{Millis, OpCode, Xid};
 use std::collections::VecDeque;
 
 /// Where a request is served.
@@ -30,16 +30,24 @@ pub struct InCore {
     pub large_bytes: u32,
 }
 
+impl InCore {
+    #[inline]
+    pub(crate) fn is_read(&self) -> bool {
+        OpCode::from_number(self.op).is_some_and(OpCode::is_read)
+    }
+}
+
 /// A connection's requests in flight in the core, oldest first.
 #[derive(Debug, Default)]
 pub struct Order {
     /// Each with its size.
     in_core: VecDeque<(InCore, u32)>,
     bytes: usize,
+    reads: usize,
 }
 
-/// A connection submits no further write while this much is in flight, so another client's write waits for little of its data.
-const CONNECTION_BYTES_MAX: usize = 512 << 10;
+/// A connection submits nothing further while this much is in flight, even on an idle server.
+pub(crate) const CONNECTION_BYTES_MAX: usize = 8 << 20;
 
 /// A queue that has grown beyond this is freed when it becomes empty.
 const KEPT_REQUESTS_MAX: usize = 16;
@@ -64,11 +72,13 @@ impl Order {
         assert!(self.in_core.len() < CONNECTION_REQUESTS_MAX, "{} requests in the core", self.in_core.len());
         self.in_core.push_back((request, u32::try_from(bytes).expect("frames are below 2 GiB")));
         self.bytes += bytes;
+        self.reads += usize::from(request.is_read());
     }
     /// Removes the oldest request, to which the core has responded.
     pub fn answered(&mut self) -> InCore {
         let (request, bytes) = self.in_core.pop_front().expect("a response has a request in flight");
         self.bytes -= bytes as usize;
+        self.reads -= usize::from(request.is_read());
         if self.in_core.is_empty() && self.in_core.capacity() > KEPT_REQUESTS_MAX {
             self.in_core = VecDeque::new();
         }
@@ -78,7 +88,14 @@ impl Order {
     pub fn outstanding(&self) -> usize {
         self.in_core.len()
     }
-    /// Their total size.
+    /// How many of them are writes, syncs or the handshake.
+    pub(crate) fn writes(&self) -> usize {
+        self.in_core.len() - self.reads
+    }
+    pub(crate) fn has_reads(&self) -> bool {
+        self.reads > 0
+    }
+    /// The total size of the requests in flight. That of a read includes its expected response.
     pub(crate) fn bytes(&self) -> usize {
         self.bytes
     }

@@ -1,0 +1,184 @@
+//! Reads that arrive while their connection has a write or sync in flight. The core serves them during apply, so that the
+//! connection's later writes need not wait. `clients::reads` decides when.
+
+use super::{ITEM_WORK, ReadContext, ReadDone, ReadRequest, SlicedRead, write_refusal};
+use crate::input::Submitted;
+use crate::keeper::KeeperRead;
+use crate::namespaces::Namespaces;
+use crate::options::Options;
+use crate::state::{Caller, State, WatchAccess};
+use crate::watch::{WatchKind, WatchTable};
+use oxkeeper_proto::jute::Reader;
+use oxkeeper_tree::ViewId;
+use oxkeeper_types::{ConnId, ErrorCode, OpCode, Zxid};
+use std::cell::Cell;
+
+/// Holds a stat and a small value without growing.
+const FRAME_BYTES_TYPICAL: usize = 256;
+
+/// Any read but setWatches. It must reach the replica before the connection's next write or sync, and be served before
+/// its closeSession is submitted.
+#[derive(Debug)]
+pub struct PipelinedRead {
+    pub submitted: Submitted,
+    /// How many writes and syncs the connection has submitted before it.
+    pub after: u64,
+    pub keeper: Option<KeeperRead>,
+    /// See [`ReadContext::work_max`].
+    pub work_max: usize,
+    /// For the I/O layer's metrics, in microseconds.
+    pub arrived: u64,
+}
+
+#[derive(Debug)]
+pub enum Response {
+    Complete {
+        done: ReadDone,
+        frame: Vec<u8>,
+    },
+    /// The I/O layer preserves the view, runs the slices, and withholds the connection's later output meanwhile.
+    Sliced {
+        read: Box<SlicedRead>,
+        view: ViewId,
+    },
+}
+
+#[derive(Debug)]
+pub struct ServedRead {
+    pub read: PipelinedRead,
+    /// The last transaction that it has seen.
+    pub zxid: Zxid,
+    pub response: Response,
+}
+
+#[derive(Debug, Default)]
+pub struct ReadEffects {
+    /// In order, each with the number of [deliveries](crate::Outputs::deliveries) that precede it.
+    pub served: Vec<(usize, ServedRead)>,
+    /// The totals of all pipelined reads.
+    pub namespaces: Namespaces,
+}
+
+/// Notes the watch that a read sets, without registering it.
+#[derive(Default)]
+pub(crate) struct NotedWatch(pub Cell<Option<(String, WatchKind)>>);
+
+impl WatchAccess for NotedWatch {
+    fn with<R>(&self, f: impl FnOnce(&mut WatchTable) -> R) -> R {
+        f(&mut WatchTable::default())
+    }
+
+    fn register(&self, _: ConnId, path: &str, kind: WatchKind) -> Result<(), ErrorCode> {
+        self.0.set(Some((path.to_owned(), kind)));
+        Ok(())
+    }
+}
+
+impl PipelinedRead {
+    pub fn request(&self) -> ReadRequest<'_> {
+        ReadRequest { xid: self.submitted.xid, op: self.submitted.op, body: &self.submitted.body }
+    }
+
+    /// Calls `read` with the identities that the connection had when the request arrived.
+    pub fn with_context<W, T>(
+        &self,
+        options: &Options,
+        watches: &W,
+        reads: &mut Namespaces,
+        read: impl FnOnce(ReadContext<W>) -> T,
+    ) -> T {
+        let Submitted { conn, session, ref auth, .. } = self.submitted;
+        let caller = &Caller { conn, session, auth };
+        read(ReadContext { options, caller, watches, reads, work_max: self.work_max })
+    }
+
+    /// The work that the read would take on the current tree. `None` if it is large and only slices could tell.
+    pub fn estimate(&self, state: &State, options: &Options) -> Option<usize> {
+        let ReadRequest { op, body, .. } = self.request();
+        let node = || state.tree.current_view().node(&Reader::unbounded(body).required_string().ok()?);
+
+        match (op, self.keeper) {
+            (OpCode::Exists | OpCode::Ping | OpCode::AddWatch | OpCode::CheckWatches | OpCode::RemoveWatches, _) => {
+                Some(0)
+            }
+            (OpCode::GetData, _) => Some(node().and_then(|node| node.data()).map_or(0, <[u8]>::len)),
+            (OpCode::GetChildren | OpCode::GetChildren2, None) => {
+                let view = state.tree.current_view();
+                let Some(mut children) = node().map(|node| node.children()) else { return Some(0) };
+                let count = children.remaining();
+                Some(view.next(&mut children).map_or(0, |first| count * (ITEM_WORK + first.name().len())))
+            }
+            _ => {
+                let trial = self.try_serve(state, options, &NotedWatch::default(), &mut Namespaces::default());
+                trial.map(|(_, work)| work)
+            }
+        }
+    }
+
+    /// Returns the response and its work, unless the read needs slices.
+    fn try_serve(
+        &self,
+        state: &State,
+        options: &Options,
+        watches: &impl WatchAccess,
+        reads: &mut Namespaces,
+    ) -> Option<(Response, usize)> {
+        let mut frame = Vec::with_capacity(FRAME_BYTES_TYPICAL);
+        let (done, work) = self.with_context(options, watches, reads, |context| match self.keeper {
+            Some(keeper) => keeper.serve(state, context, self.request(), &mut frame),
+            None => state.read_within(context, self.request(), &mut frame),
+        })?;
+
+        let work = work.max(frame.len());
+        Some((Response::Complete { done, frame }, work))
+    }
+
+    /// Serves the read from the current tree, and also returns its work. That of a sliced read exceeds any limit, because the
+    /// tree must not change until the I/O layer has preserved the view.
+    pub(crate) fn serve(
+        self,
+        state: &State,
+        options: &Options,
+        watches: &impl WatchAccess,
+        effects: &mut ReadEffects,
+    ) -> (ServedRead, usize) {
+        let complete = self.try_serve(state, options, watches, &mut effects.namespaces);
+        let (response, work) = complete.unwrap_or_else(|| {
+            let read = self.with_context(options, watches, &mut effects.namespaces, |context| match self.keeper {
+                Some(keeper) => SlicedRead::begin_keeper(state, context, self.request(), keeper),
+                None => SlicedRead::begin(state, context, self.request()),
+            });
+            let view = state.tree.view_id();
+            (Response::Sliced { read: Box::new(read), view }, usize::MAX)
+        });
+
+        (ServedRead { read: self, zxid: state.tree.last_processed(), response }, work)
+    }
+}
+
+impl ServedRead {
+    /// For a read that was served with a [`NotedWatch`]: does its work on the real table, which may change the response.
+    pub(crate) fn settle_watch(
+        &mut self,
+        noted: Option<(String, WatchKind)>,
+        state: &State,
+        options: &Options,
+        watches: &impl WatchAccess,
+    ) {
+        let request = self.read.request();
+        let status = if matches!(request.op, OpCode::CheckWatches | OpCode::RemoveWatches) {
+            match self.read.try_serve(state, options, watches, &mut Namespaces::default()) {
+                Some((Response::Complete { done, .. }, _)) => Some(done.error),
+                _ => unreachable!("{:?} always fits in one slice", request.op),
+            }
+        } else {
+            noted.and_then(|(path, kind)| watches.register(self.read.submitted.conn, &path, kind).err())
+        };
+
+        if let Some(code) = status {
+            let mut frame = Vec::new();
+            let done = write_refusal(request, self.zxid, code.into(), &mut frame);
+            self.response = Response::Complete { done, frame };
+        }
+    }
+}

@@ -1,0 +1,96 @@
+//! How much a connection may have in flight, and the reads that it hands to the core between its writes.
+//!
+//! The core serves such a read whether or not the client takes the response. The expected response therefore counts as
+//! in flight, like the data of a write.
+
+use super::buffers::SMALL_OUTPUT_BYTES;
+use super::connection::Connection;
+use super::io_thread::Buffers;
+use super::port::ClientPort;
+use super::protocol::Request;
+use crate::shared::connection::order::{CONNECTION_BYTES_MAX, InCore};
+use crate::shared::memory::Window;
+use oxkeeper_machine::sync::atomic::Ordering::Relaxed;
+use oxkeeper_replica::read::ReadRequest;
+use oxkeeper_replica::read::pipelined::PipelinedRead;
+use oxkeeper_replica::{Event, Mode, Submitted};
+use oxkeeper_types::{Millis, OpCode};
+
+/// What a connection may have in flight without spare room.
+const OWN_BYTES: usize = 512 << 10;
+/// The memory of a waiting read, apart from its request and its response.
+const READ_BYTES: usize = 256;
+
+/// There is spare room while all connections together have less than this in flight. It is well below the limits that make
+/// other connections wait, and it bounds the data that their writes find ahead of them.
+fn spare_bytes(port: &ClientPort) -> usize {
+    let window = port.core.memory.limit().map_or(usize::MAX, |limit| limit.window());
+    CONNECTION_BYTES_MAX.min(window / 2)
+}
+
+fn has_spare_room(port: &ClientPort) -> bool {
+    port.core.memory.in_flight.load(Relaxed) < spare_bytes(port)
+}
+
+impl Connection {
+    /// Whether the next request must wait for a response to an earlier one.
+    #[inline]
+    pub(super) fn is_saturated(&self, port: &ClientPort) -> bool {
+        port.outstanding.load(Relaxed) > port.options.outstanding_max
+            || port.core.memory.window() > Window::Open
+            || self.sender.order.bytes() >= OWN_BYTES && !has_spare_room(port)
+    }
+
+    /// Submits a read that follows a write in flight. Returns false if it must wait. The caller holds no lock.
+    pub(super) fn pipeline_read(
+        &mut self,
+        port: &ClientPort,
+        scratch: &mut Buffers,
+        (op, request): (OpCode, Request),
+        now: Millis,
+    ) -> bool {
+        let Request { xid, body, frame_bytes, op_number, .. } = request;
+        let is_possible = port.pipelines_reads.load(Relaxed) && port.serving.role() != Mode::ReadOnly;
+        // Keeper's flags change how later requests are decoded.
+        if !is_possible || frame_bytes > OWN_BYTES || port.keeper.serves_flags(ReadRequest { xid, op, body }) {
+            return false;
+        }
+
+        let read = PipelinedRead {
+            submitted: Submitted {
+                conn: self.link.conn,
+                session: self.protocol.session(),
+                xid,
+                op,
+                body: scratch.bodies.copy(body),
+                auth: self.protocol.ids().clone(),
+            },
+            after: self.submitted_count,
+            keeper: self.protocol.keeper.read(op_number, body),
+            work_max: port.turn_work_max,
+            arrived: self.blocked_since.unwrap_or_else(|| port.serving.clock.micros()),
+        };
+
+        let estimate = read.estimate(&port.serving.handover.read(), &port.serving.options);
+        let mut bytes = estimate.unwrap_or(usize::MAX);
+        if bytes > SMALL_OUTPUT_BYTES {
+            if !has_spare_room(port) || port.core.memory.are_buffers_above(2) {
+                return false;
+            }
+            // One huge read must not fill the window of all other connections.
+            bytes = bytes.min(spare_bytes(port) / 2);
+        }
+
+        // The estimate may have taken a trial run.
+        if op != OpCode::GetData {
+            self.work += bytes;
+        }
+        if let Some(stats) = port.path_stats.get() {
+            stats.record(op, body);
+        }
+        let in_core = InCore { xid, op: op.number(), since: now, large_bytes: 0 };
+        self.submitted(port, in_core, READ_BYTES + frame_bytes + bytes);
+        scratch.submitted.push(Event::Read(Box::new(read)).into());
+        true
+    }
+}

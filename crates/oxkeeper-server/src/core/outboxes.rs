@@ -1,0 +1,242 @@
+//! Puts the core's responses and watch events into the connections' outboxes, in order.
+//!
+//! A large pipelined read takes one slice per round. Its connection's later output waits in a backlog meanwhile, and no other
+//! connection's does. The slices do not wait for the client, so a client that does not read keeps no view alive.
+
+use super::probe::Connections;
+use super::read_metrics::ReadMetrics;
+use crate::client::port::ClientPort;
+use crate::observability::metrics::bump;
+use crate::shared::connection::handle::{ConnectionHandle, Notice};
+use crate::shared::server_state::LockedWatches;
+use crate::shared::state::Waiting;
+use crate::shared::views::ViewGuard;
+use oxkeeper_machine::sync::Arc;
+use oxkeeper_machine::sync::atomic::Ordering::Relaxed;
+use oxkeeper_replica::namespaces::Namespaces;
+use oxkeeper_replica::output::Delivery;
+use oxkeeper_replica::read::Slice;
+use oxkeeper_replica::read::pipelined::{Response, ServedRead};
+use oxkeeper_replica::{CloseReason, Outputs};
+use oxkeeper_types::ConnId;
+use oxkeeper_types::limits::OUTBOX_BYTES_MAX;
+use std::collections::{BTreeMap, VecDeque};
+
+/// The connections with something new in their outboxes, by I/O thread.
+type Dirty = [Vec<ConnId>];
+
+enum Output {
+    Frame { bytes: Vec<u8>, is_reply: bool },
+    Read(Box<ServedRead>),
+}
+
+impl Output {
+    fn is_complete(&self) -> bool {
+        !matches!(self, Output::Read(served) if matches!(served.response, Response::Sliced { .. }))
+    }
+}
+
+#[derive(Default)]
+struct Backlog {
+    /// The first is a sliced read.
+    outputs: VecDeque<Output>,
+    /// When that read became the first, in microseconds.
+    since: u64,
+    /// One for each sliced read.
+    views: VecDeque<ViewGuard>,
+}
+
+pub(super) struct Outboxes {
+    port: Arc<ClientPort>,
+    backlogs: BTreeMap<ConnId, Backlog>,
+    /// Their connections, in the order of their next slices.
+    turns: VecDeque<ConnId>,
+    metrics: ReadMetrics,
+}
+
+impl Outboxes {
+    pub fn new(port: Arc<ClientPort>) -> Outboxes {
+        Outboxes { port, backlogs: BTreeMap::new(), turns: VecDeque::new(), metrics: ReadMetrics::default() }
+    }
+
+    /// `began` is when the core began the work that produced them, in microseconds.
+    pub fn deliver(
+        &mut self,
+        links: &Connections,
+        out: &Outputs,
+        reads: &mut Vec<(usize, ServedRead)>,
+        began: u64,
+        dirty: &mut Dirty,
+    ) {
+        let mut deliveries = out.deliveries.iter();
+
+        if !reads.is_empty() {
+            self.metrics.begin_batch(&self.port, began, reads.len(), reads.len() + deliveries.len());
+            let mut delivered = 0;
+            for (position, served) in reads.drain(..) {
+                for delivery in deliveries.by_ref().take(position - delivered) {
+                    self.deliver_frame(links, out, delivery, dirty);
+                }
+                delivered = position;
+                self.deliver_read(links, served, dirty);
+            }
+        }
+
+        deliveries.for_each(|delivery| self.deliver_frame(links, out, delivery, dirty));
+    }
+
+    #[inline]
+    fn deliver_frame(&mut self, links: &Connections, out: &Outputs, delivery: &Delivery, dirty: &mut Dirty) {
+        let Delivery { conn, is_reply, .. } = *delivery;
+        let Some(link) = links.get(&conn) else {
+            let stale = is_reply && self.port.options.stale_by_connection;
+            return bump(&self.port.metrics.core.stale_replies, u64::from(stale));
+        };
+
+        let frame = &out.frames[delivery.range.clone()];
+        match self.backlogs.get_mut(&conn) {
+            Some(backlog) => backlog.outputs.push_back(Output::Frame { bytes: frame.to_vec(), is_reply }),
+            None => fill(&self.port, link, dirty, |waiting| append_frame(link, waiting, frame, is_reply)),
+        }
+    }
+
+    fn deliver_read(&mut self, links: &Connections, served: ServedRead, dirty: &mut Dirty) {
+        let conn = served.read.submitted.conn;
+        let Some(link) = links.get(&conn) else { return };
+
+        if let Response::Sliced { view, .. } = served.response {
+            let backlog = self.backlogs.entry(conn).or_insert_with(|| {
+                self.turns.push_back(conn);
+                Backlog { since: self.port.serving.clock.micros(), ..Backlog::default() }
+            });
+            backlog.views.push_back(self.port.views.pin_id(view));
+            backlog.outputs.push_back(Output::Read(Box::new(served)));
+        } else if let Some(backlog) = self.backlogs.get_mut(&conn) {
+            backlog.outputs.push_back(Output::Read(Box::new(served)));
+        } else {
+            self.metrics.record(&self.port, link, &served);
+            fill(&self.port, link, dirty, |waiting| append_read(link, waiting, served));
+        }
+    }
+
+    pub fn has_sliced_reads(&self) -> bool {
+        !self.turns.is_empty()
+    }
+
+    /// Runs one slice for the connection whose turn it is. The caller holds no lock.
+    pub fn run_slice(&mut self, links: &mut Connections, namespaces: &mut Namespaces, dirty: &mut Dirty) {
+        let Some(conn) = self.turns.pop_front() else { return };
+        let mut backlog = self.backlogs.remove(&conn).expect("each turn has a backlog");
+        let Some(link) = links.get(&conn) else { return };
+        let Some(Output::Read(served)) = backlog.outputs.front_mut() else {
+            unreachable!("a backlog begins with a read")
+        };
+        let Response::Sliced { read, .. } = &mut served.response else { unreachable!("that read is sliced") };
+
+        let serving = &self.port.serving;
+        let watches = &LockedWatches(&serving.watches);
+        let slice = served.read.with_context(&serving.options, watches, namespaces, |context| {
+            read.advance(&serving.handover.read(), context)
+        });
+
+        match slice {
+            Slice::More => {}
+            Slice::Done(done, chunks) => {
+                served.response = Response::Complete { done, frame: chunks.concat() };
+                backlog.views.pop_front();
+                self.flush(link, &mut backlog, dirty);
+            }
+            Slice::ViewLost => {
+                link.outbox.put(|waiting| waiting.notices.push(Notice::Close(CloseReason::NotServing)));
+                dirty[link.thread].push(conn);
+                links.remove(&conn);
+                return;
+            }
+        }
+
+        if !backlog.outputs.is_empty() {
+            self.backlogs.insert(conn, backlog);
+            self.turns.push_back(conn);
+        }
+    }
+
+    /// Delivers everything before the next sliced read. That takes one step, because the I/O thread serves reads again once
+    /// it has the last response, and they must follow the watch events.
+    fn flush(&mut self, link: &ConnectionHandle, backlog: &mut Backlog, dirty: &mut Dirty) {
+        let count = backlog.outputs.iter().take_while(|output| output.is_complete()).count();
+
+        self.metrics.begin_batch(&self.port, backlog.since, 1, count);
+        backlog.since = self.port.serving.clock.micros();
+        for output in backlog.outputs.range(..count) {
+            if let Output::Read(served) = output {
+                self.metrics.record(&self.port, link, served);
+            }
+        }
+
+        fill(&self.port, link, dirty, |waiting| {
+            for output in backlog.outputs.drain(..count) {
+                match output {
+                    Output::Frame { bytes, is_reply } => append_frame(link, waiting, &bytes, is_reply),
+                    Output::Read(served) => append_read(link, waiting, *served),
+                }
+            }
+        });
+    }
+}
+
+/// Runs `append` under the outbox's lock, and enforces the limits on its size. Responses to reads count only against the
+/// memory limit, because a node may have grown since they were admitted, through no fault of the client.
+#[inline]
+fn fill(port: &ClientPort, link: &ConnectionHandle, dirty: &mut Dirty, append: impl FnOnce(&mut Waiting<Notice>)) {
+    let mut overflows = false;
+    let mut has_grown = false;
+
+    let was_empty = link.outbox.put(|waiting| {
+        if waiting.overflowed {
+            return;
+        }
+        if waiting.frames == 0 {
+            link.outbox_read_bytes.store(0, Relaxed);
+        }
+
+        append(waiting);
+        overflows = waiting.bytes.len() > OUTBOX_BYTES_MAX + link.outbox_read_bytes.load(Relaxed);
+        if overflows {
+            waiting.overflowed = true;
+            waiting.bytes = Vec::new();
+        } else {
+            has_grown = port.count_outbox(link, waiting);
+        }
+    });
+
+    if has_grown {
+        port.evict_if_short();
+    }
+    if was_empty || overflows {
+        dirty[link.thread].push(link.conn);
+    }
+}
+
+#[inline]
+fn append_frame(link: &ConnectionHandle, waiting: &mut Waiting<Notice>, frame: &[u8], is_reply: bool) {
+    waiting.bytes.extend_from_slice(frame);
+    waiting.frames += 1;
+    waiting.replies += usize::from(is_reply);
+
+    if is_reply && link.figures.session.load(Relaxed) != 0 {
+        // The zxid and the error follow the length and the xid.
+        let zxid = frame[8..16].try_into().expect("a reply has a header");
+        link.figures.last_zxid.store(i64::from_be_bytes(zxid), Relaxed);
+        link.figures.refused.store(frame[16..20] != [0; 4], Relaxed);
+    }
+}
+
+fn append_read(link: &ConnectionHandle, waiting: &mut Waiting<Notice>, served: ServedRead) {
+    let Response::Complete { frame, .. } = served.response else { unreachable!("a sliced read stays in its backlog") };
+    link.outbox_read_bytes.fetch_add(frame.len(), Relaxed);
+    link.figures.last_zxid.store(served.zxid.0, Relaxed);
+
+    waiting.bytes.extend_from_slice(&frame);
+    waiting.frames += 1;
+    waiting.replies += 1;
+}
