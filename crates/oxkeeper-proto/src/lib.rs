@@ -12,5 +12,6 @@ pub mod extension;
 pub mod frame;
 pub mod jute;
 pub mod quorum;
+pub mod splice;
 pub mod status;
 pub mod txn;

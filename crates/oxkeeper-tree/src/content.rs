@@ -2,15 +2,25 @@
 //!
 //! This is the crate's only module with raw memory. A safe pair (`Box<str>`, `Option<Box<[u8]>>`) costs 32 bytes and
 //! two allocations per znode, a sixth of the memory of a tree with small data.
+//!
+//! Large data has its own allocation, which responses, images and views share.
 
+use oxkeeper_proto::splice::SharedBytes;
 use oxkeeper_types::Zxid;
 use std::alloc::{Layout, alloc, dealloc, handle_alloc_error};
+use std::mem::ManuallyDrop;
 use std::ptr::{NonNull, copy_nonoverlapping};
 
 /// A data length that stands for null data, which clients can tell from empty data.
 const NULL_DATA: u32 = u32::MAX;
 /// Set in `name_word` if a [`Modified`] follows the name.
 const IS_MODIFIED: u32 = 1 << 31;
+/// Data from this size is shared. It lies within a size class of the allocator, so that a value which shrinks below it does
+/// not need a larger block for its name.
+pub(crate) const SHARED_BYTES_MIN: usize = 15 << 10;
+
+/// A [`SharedBytes`] after `into_raw`.
+type SharedPtr = *const Vec<u8>;
 
 /// The last write. It is stored only if it differs from the creation, since many znodes are written once.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -20,7 +30,8 @@ pub(crate) struct Modified {
 }
 
 /// Invariant: `ptr` is an exclusive allocation of `self.capacity()` bytes. It holds the name as UTF-8, an unaligned
-/// [`Modified`] if flagged, and the data.
+/// [`Modified`] if flagged, and the data. From [`SHARED_BYTES_MIN`], an unaligned [`SharedPtr`] that owns one reference
+/// replaces the data.
 pub(crate) struct Content {
     ptr: NonNull<u8>,
     /// The name's length and [`IS_MODIFIED`].
@@ -28,7 +39,8 @@ pub(crate) struct Content {
     data_len: u32,
 }
 
-// SAFETY: the allocation is owned by this value alone and is only written through `&mut self`.
+// SAFETY: the allocation is owned by this value alone and is only written through `&mut self`. `SharedBytes` is `Send`
+// and `Sync`.
 unsafe impl Send for Content {}
 // SAFETY: as above; `&self` only reads.
 unsafe impl Sync for Content {}
@@ -53,8 +65,15 @@ fn length(n: usize, what: &str) -> u32 {
     u32::try_from(n).ok().filter(|n| *n < IS_MODIFIED).unwrap_or_else(|| panic!("{what} of {n} bytes in one znode"))
 }
 
+/// The room that data takes in the node's own allocation.
+fn inline_len(data_len: usize) -> usize {
+    if data_len < SHARED_BYTES_MIN { data_len } else { size_of::<SharedPtr>() }
+}
+
 fn used(name_len: usize, modified: Option<Modified>, data: Option<&[u8]>) -> usize {
-    name_len + modified.map_or(0, |_| size_of::<Modified>()) + data.map_or(0, |d| length(d.len(), "data") as usize)
+    name_len
+        + modified.map_or(0, |_| size_of::<Modified>())
+        + data.map_or(0, |d| inline_len(length(d.len(), "data") as usize))
 }
 
 impl Content {
@@ -79,7 +98,22 @@ impl Content {
     }
 
     fn capacity(&self) -> usize {
-        capacity(self.data_offset() + self.data_len())
+        capacity(self.data_offset() + inline_len(self.data_len()))
+    }
+
+    #[inline]
+    fn shared_ptr(&self) -> Option<SharedPtr> {
+        let is_shared = self.data_len() >= SHARED_BYTES_MIN;
+        // SAFETY: by the invariant, a pointer was written at this offset.
+        is_shared.then(|| unsafe { self.ptr.add(self.data_offset()).cast().read_unaligned() })
+    }
+
+    /// Another reference to the data, if it is large.
+    #[inline]
+    pub(crate) fn shared(&self) -> Option<SharedBytes> {
+        // SAFETY: the pointer owns a reference, which `ManuallyDrop` leaves to it.
+        let own = ManuallyDrop::new(unsafe { SharedBytes::from_raw(self.shared_ptr()?) });
+        Some(SharedBytes::clone(&own))
     }
 
     pub(crate) fn name(&self) -> &str {
@@ -95,6 +129,10 @@ impl Content {
     pub(crate) fn data(&self) -> Option<&[u8]> {
         if self.data_len == NULL_DATA {
             return None;
+        }
+        if let Some(shared) = self.shared_ptr() {
+            // SAFETY: this value's reference keeps the buffer alive and unchanged.
+            return Some(unsafe { &*shared });
         }
         // SAFETY: `data_len` initialized bytes start at this offset.
         Some(unsafe { std::slice::from_raw_parts(self.ptr.as_ptr().add(self.data_offset()), self.data_len as usize) })
@@ -119,29 +157,52 @@ impl Content {
     ///
     /// The allocation must have the capacity that [`used`] leads to for the name and the arguments.
     unsafe fn overwrite(&mut self, modified: Option<Modified>, data: Option<&[u8]>) {
+        let replaced = self.shared_ptr();
         self.name_word = (self.name_word & !IS_MODIFIED) | modified.map_or(0, |_| IS_MODIFIED);
         self.data_len = data.map_or(NULL_DATA, |d| d.len() as u32);
         let bytes = data.unwrap_or_default();
-        // SAFETY: both fit, and `bytes` cannot overlap what `&mut self` owns.
+        // SAFETY: both fit, and `bytes` cannot overlap what `&mut self` owns. The replaced pointer is not read again.
         unsafe {
             if let Some(modified) = modified {
                 self.ptr.add(self.name_len()).cast().write_unaligned(modified);
             }
-            copy_nonoverlapping(bytes.as_ptr(), self.ptr.as_ptr().add(self.data_offset()), bytes.len());
+            if let Some(replaced) = replaced {
+                SharedBytes::decrement_strong_count(replaced);
+            }
+
+            let target = self.ptr.add(self.data_offset());
+            if bytes.len() < SHARED_BYTES_MIN {
+                copy_nonoverlapping(bytes.as_ptr(), target.as_ptr(), bytes.len());
+            } else {
+                target.cast::<SharedPtr>().write_unaligned(SharedBytes::into_raw(SharedBytes::new(bytes.to_vec())));
+            }
         }
     }
 }
 
 impl Clone for Content {
     fn clone(&self) -> Content {
-        Content::new(self.name(), self.modified(), self.data())
+        let ptr = allocate(self.capacity());
+        // SAFETY: both allocations have this capacity, and a copied pointer gets its own reference.
+        unsafe {
+            copy_nonoverlapping(self.ptr.as_ptr(), ptr.as_ptr(), self.capacity());
+            if let Some(shared) = self.shared_ptr() {
+                SharedBytes::increment_strong_count(shared);
+            }
+        }
+        Content { ptr, ..*self }
     }
 }
 
 impl Drop for Content {
     fn drop(&mut self) {
-        // SAFETY: allocated with this capacity, by the invariant.
-        unsafe { dealloc(self.ptr.as_ptr(), layout(self.capacity())) }
+        // SAFETY: by the invariant, the pointer owns a reference and the allocation has this capacity.
+        unsafe {
+            if let Some(shared) = self.shared_ptr() {
+                SharedBytes::decrement_strong_count(shared);
+            }
+            dealloc(self.ptr.as_ptr(), layout(self.capacity()));
+        }
     }
 }
 
@@ -157,6 +218,31 @@ mod tests {
         assert_eq!((content.name(), content.data(), content.data_len()), ("n", Some(&b""[..]), 0));
         content.set(None, None);
         assert_eq!(content.data(), None);
+    }
+
+    #[test]
+    fn shared_data_outlives_its_replacement() {
+        let old = vec![1; SHARED_BYTES_MIN];
+        let modified = Some(Modified { zxid: Zxid(3), time: 4 });
+        for length in [0, size_of::<SharedPtr>(), SHARED_BYTES_MIN - 1, SHARED_BYTES_MIN, 2 * SHARED_BYTES_MIN] {
+            for before in [None, modified] {
+                let mut content = Content::new("odd", before, Some(&old));
+                let response = content.shared().unwrap();
+                let copy = content.clone();
+                assert_eq!(SharedBytes::strong_count(&response), 3);
+
+                let new = vec![2; length];
+                content.set(modified, Some(&new));
+                assert_eq!((content.name(), content.modified(), content.data()), ("odd", modified, Some(&new[..])));
+                assert_eq!(content.shared().is_some(), length >= SHARED_BYTES_MIN);
+
+                content.set(before, Some(&old));
+                assert_eq!(content.data(), copy.data());
+
+                drop(copy);
+                assert_eq!(SharedBytes::into_inner(response).as_ref(), Some(&old));
+            }
+        }
     }
 
     #[test]

@@ -1,6 +1,6 @@
 //! Estimates the memory that the tree takes, in constant time and including the allocator's rounding.
 
-use crate::content::{Content, Modified};
+use crate::content::{Content, Modified, SHARED_BYTES_MIN};
 use crate::node::{Extension, Record};
 use crate::slab::Slab;
 use crate::tree::Tree;
@@ -14,6 +14,8 @@ const NODE_BYTES: usize = (SLOT_BYTES + PRE_IMAGE_BYTES) / 2;
 pub(crate) const PRE_IMAGE_BYTES: usize = 112;
 /// The session table's entry, and those of the expiry buckets.
 const SESSION_BYTES: usize = 128;
+/// The pointer to a shared buffer, and the block with its reference counts.
+const SHARING_BYTES: usize = 64;
 
 /// The memory of a tree, in bytes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -41,7 +43,11 @@ fn block_bytes(bytes: usize) -> usize {
 
 /// Always includes [`Modified`], so that rewriting a node with as many bytes changes nothing.
 pub(crate) fn content_bytes(content: &Content) -> usize {
-    block_bytes(content.name().len() + size_of::<Modified>() + content.data_len())
+    let head = content.name().len() + size_of::<Modified>();
+    match content.data_len() {
+        data @ ..SHARED_BYTES_MIN => block_bytes(head + data),
+        data => block_bytes(head) + SHARING_BYTES + block_bytes(data),
+    }
 }
 
 pub(crate) fn acl_bytes(acl: &[Acl]) -> usize {
@@ -97,7 +103,7 @@ mod tests {
 
         let image = tree.freeze();
         apply(&mut tree, Txn::SetData { op: OpCode::SetData, path: path.clone(), data, version: 1 });
-        assert_eq!(tree.memory(), Memory { saved: (40 << 10) + PRE_IMAGE_BYTES as u64, ..full });
+        assert_eq!(tree.memory(), Memory { saved: ((32 << 10) + 32 + SHARING_BYTES + PRE_IMAGE_BYTES) as u64, ..full });
         tree.thaw(image);
         apply(&mut tree, Txn::Delete { op: OpCode::Delete, path });
         assert_eq!(tree.memory(), Memory { vacant: SLOT_BYTES as u64, ..empty });

@@ -4,6 +4,7 @@ use crate::digest::ContentCrc;
 use crate::node::{Extension, NodeId, Record};
 use crate::sessions::Sessions;
 use crate::tree::{Tree, TreeOptions};
+use oxkeeper_proto::splice::SharedBytes;
 use oxkeeper_types::{AclList, Owner, Stat, StatPersisted, Zxid};
 
 /// A node as it is now.
@@ -21,6 +22,11 @@ impl<'a> Node<'a> {
     /// Null data (`None`) and empty data are distinct.
     pub fn data(&self) -> Option<&'a [u8]> {
         self.tree.record(self.id).content.data()
+    }
+    /// The data without a copy, if it is large. Later writes do not change it.
+    #[inline]
+    pub fn shared_data(&self) -> Option<SharedBytes> {
+        self.tree.record(self.id).content.shared()
     }
     /// The last component of the path; "" for the root.
     pub fn name(&self) -> &'a str {

@@ -6,6 +6,7 @@
 
 use crate::node::{Extension, NodeId, Record};
 use crate::tree::Tree;
+use oxkeeper_proto::splice::SharedBytes;
 use oxkeeper_types::{AclList, SessionId, Stat};
 use std::collections::BTreeMap;
 
@@ -206,6 +207,11 @@ impl<'a> ViewNode<'a> {
 
     pub fn data(self) -> Option<&'a [u8]> {
         self.record().content.data()
+    }
+
+    /// Like [`crate::Node::shared_data`].
+    pub fn shared_data(self) -> Option<SharedBytes> {
+        self.record().content.shared()
     }
 
     pub fn stat(self) -> Stat {

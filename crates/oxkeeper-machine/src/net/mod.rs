@@ -170,6 +170,10 @@ impl TcpStream {
     pub fn is_retransmitting(&self) -> bool {
         self.kernel_socket().is_some_and(|socket| send_queue::is_retransmitting(socket).unwrap_or(false))
     }
+    /// Whether the kernel has sent all output, or some of it within `period`. False where it cannot tell.
+    pub fn is_draining(&self, period: Duration) -> bool {
+        self.kernel_socket().is_some_and(|socket| send_queue::is_draining(socket, period).unwrap_or(false))
+    }
     fn kernel_socket(&self) -> Option<&std::net::TcpStream> {
         match &self.0 {
             Stream::Real(socket) => Some(socket),
@@ -234,6 +238,24 @@ impl TcpStream {
                 Ok(rustix::net::sendmsg(socket, parts, &mut SendAncillaryBuffer::default(), SEND_FLAGS)?)
             }
             _ => self.send_now(&Vec::from_iter(parts.iter().map(|part| &**part)).concat()),
+        }
+    }
+    /// Like [`TcpStream::send_now_vectored`], but copies little under TLS. A short write does not mean that the socket is full.
+    pub fn send_prefix(&self, parts: &[IoSlice]) -> io::Result<usize> {
+        /// Small parts are gathered, because each would otherwise cost a TLS record and a system call.
+        const GATHERED_BYTES_MAX: usize = 64 << 10;
+
+        match (&self.0, parts) {
+            (Stream::Real(_), _) | (_, [_]) => self.send_now_vectored(parts),
+            (_, [first, ..]) if first.len() >= GATHERED_BYTES_MAX => self.send_now(first),
+            _ => {
+                let mut gathered = Vec::with_capacity(GATHERED_BYTES_MAX);
+                for part in parts {
+                    let length = part.len().min(GATHERED_BYTES_MAX - gathered.len());
+                    gathered.extend_from_slice(&part[..length]);
+                }
+                self.send_now(&gathered)
+            }
         }
     }
     /// Bytes that have arrived and were not read.

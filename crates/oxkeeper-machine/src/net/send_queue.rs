@@ -29,6 +29,16 @@ pub fn is_retransmitting(socket: &TcpStream) -> io::Result<bool> {
     Ok(tcp_info(socket)?[RETRANSMITS_AT] > 0)
 }
 
+/// Probes of a closed window do not count as sent data.
+#[cfg(target_os = "linux")]
+pub fn is_draining(socket: &TcpStream, period: Duration) -> io::Result<bool> {
+    const LAST_DATA_SENT_AT: usize = 44;
+
+    let info = tcp_info(socket)?;
+    let idle_millis = u32::from_ne_bytes(*info[LAST_DATA_SENT_AT..].first_chunk().expect("it is within the struct"));
+    Ok(Duration::from_millis(idle_millis.into()) < period || !has_unsent(socket)?)
+}
+
 /// `None` until the kernel has measured it, which old kernels and some sandboxes never do.
 #[cfg(target_os = "linux")]
 pub fn delivery(socket: &TcpStream) -> Option<Delivery> {
@@ -81,5 +91,10 @@ pub fn has_unsent(_: &TcpStream) -> io::Result<bool> {
 
 #[cfg(not(target_os = "linux"))]
 pub fn is_retransmitting(_: &TcpStream) -> io::Result<bool> {
+    Ok(false)
+}
+
+#[cfg(not(target_os = "linux"))]
+pub fn is_draining(_: &TcpStream, _: Duration) -> io::Result<bool> {
     Ok(false)
 }

@@ -5,6 +5,7 @@ use crate::state::{State, WatchAccess};
 use crate::watch::WatchKind;
 use oxkeeper_proto::client::keeper::{ChildFilter, Extension, Read, write_part_header, write_parts_end};
 use oxkeeper_proto::jute::{Reader, Writer};
+use oxkeeper_proto::splice::Splices;
 use oxkeeper_tree::{ListCursor, ViewNode};
 use oxkeeper_types::{ErrorCode, OpCode, Perms, Stat};
 use std::borrow::Cow;
@@ -43,7 +44,19 @@ impl KeeperRead {
         request: ReadRequest,
         out: &mut Vec<u8>,
     ) -> Option<(ReadDone, usize)> {
-        let reading = Reading::new(state, state.tree.current_view(), context);
+        self.serve_shared(state, context, request, out, None)
+    }
+
+    /// Like [`State::read_shared`].
+    pub fn serve_shared(
+        self,
+        state: &State,
+        context: ReadContext<impl WatchAccess>,
+        request: ReadRequest,
+        out: &mut Vec<u8>,
+        splices: Option<&mut Splices>,
+    ) -> Option<(ReadDone, usize)> {
+        let reading = Reading::new(state, state.tree.current_view(), context, splices);
         reading.respond(request, out, |w| {
             reading.require_room(PATH_WORK * request.body.len())?;
             let (mut job, mut completed) = (Job::new(self), Vec::new());
@@ -154,10 +167,9 @@ impl Job {
                 if !self.limits.add(reading.options, bytes + STAT_BYTES, false) {
                     return Err(OVER_LIMIT);
                 }
-                reading.spend(bytes);
                 write_part_header(read.op, 0, w);
                 if op == OpCode::GetData {
-                    w.buffer(node.data());
+                    reading.spend(reading.write_data(node.data(), node.shared_data(), w));
                 }
                 w.stat(&node.stat());
                 return Ok(Some(bytes));
@@ -220,7 +232,7 @@ impl List {
                     _ if !is_listed => {}
                     Pass::Names => w.string(child.name()),
                     Pass::Stats => w.stat(&child.stat()),
-                    Pass::Data => w.buffer(child.data()),
+                    Pass::Data => _ = reading.write_data(child.data(), child.shared_data(), w),
                 }
                 if !reading.spend(ITEM_WORK + w.out.len() - start) {
                     return Ok(false);

@@ -32,7 +32,7 @@ impl<W: WatchAccess> Reading<'_, W> {
         if request.watch {
             self.register(&request.path, WatchKind::Data)?;
         }
-        w.buffer(node.data());
+        self.write_data(node.data(), node.shared_data(), w);
         w.stat(&node.stat());
         self.count(&request.path, node.data().map_or(0, <[u8]>::len));
         Ok(())

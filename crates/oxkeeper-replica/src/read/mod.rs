@@ -23,6 +23,7 @@ pub(crate) use multi::ResponseLimits;
 use oxkeeper_proto::client::{ReplyHeader, XID_PING, write_multi_results};
 use oxkeeper_proto::frame;
 use oxkeeper_proto::jute::{DecodeError, Reader, Writer};
+use oxkeeper_proto::splice::{SharedBytes, Splices};
 use oxkeeper_tree::{Node, View, ViewNode};
 use oxkeeper_types::{AclList, ErrorCode, OpCode, Perms, Xid, Zxid};
 pub use sliced::{Slice, SlicedRead};
@@ -32,6 +33,8 @@ use std::cell::{Cell, RefCell};
 pub(crate) const ITEM_WORK: usize = 96;
 /// The work per byte of a request that consists of paths to look up.
 pub(crate) const PATH_WORK: usize = 12;
+/// Copying fewer bytes is cheaper than another part in a vectored write.
+const SPLICED_BYTES_MIN: usize = 1 << 10;
 
 /// Why a read fails.
 #[derive(Clone, Copy, Debug)]
@@ -92,6 +95,9 @@ pub(crate) struct Reading<'a, W> {
     pub watches: &'a W,
     pub reads: RefCell<&'a mut Namespaces>,
     pub acl_memo: AclMemo,
+    /// Receives the shared buffers. Without it they are copied.
+    splices: Option<RefCell<&'a mut Splices>>,
+    spliced_bytes: Cell<usize>,
     work: Cell<usize>,
     work_max: usize,
 }
@@ -119,10 +125,22 @@ impl State {
     pub fn read_within(
         &self,
         context: ReadContext<impl WatchAccess>,
-        mut request: ReadRequest,
+        request: ReadRequest,
         out: &mut Vec<u8>,
     ) -> Option<(ReadDone, usize)> {
-        let reading = Reading::new(self, self.tree.current_view(), context);
+        self.read_shared(context, request, out, None)
+    }
+
+    /// Like [`State::read_within`]. Given the `splices` of `out`, it adds large values and listings there without a copy.
+    #[inline]
+    pub fn read_shared(
+        &self,
+        context: ReadContext<impl WatchAccess>,
+        mut request: ReadRequest,
+        out: &mut Vec<u8>,
+        splices: Option<&mut Splices>,
+    ) -> Option<(ReadDone, usize)> {
+        let reading = Reading::new(self, self.tree.current_view(), context, splices);
         let restored = match request.op {
             OpCode::SetWatches | OpCode::SetWatches2 => reading.restore_watches(request.op, request.body, out),
             _ => Ok(()),
@@ -156,10 +174,17 @@ fn write_refusal(request: ReadRequest, zxid: Zxid, refusal: Refusal, out: &mut V
 }
 
 impl<'a, W: WatchAccess> Reading<'a, W> {
-    pub fn new(state: &'a State, view: View<'a>, context: ReadContext<'a, W>) -> Reading<'a, W> {
+    pub fn new(
+        state: &'a State,
+        view: View<'a>,
+        context: ReadContext<'a, W>,
+        splices: Option<&'a mut Splices>,
+    ) -> Reading<'a, W> {
         let ReadContext { options, caller, watches, reads, work_max } = context;
         let (reads, acl_memo, work) = (RefCell::new(reads), AclMemo::default(), Cell::new(0));
-        Reading { state, view, options, caller, watches, reads, acl_memo, work, work_max }
+        let splices = splices.map(RefCell::new);
+        let spliced_bytes = Cell::new(0);
+        Reading { state, view, options, caller, watches, reads, acl_memo, splices, spliced_bytes, work, work_max }
     }
 
     /// Appends the response whose body `answer` writes, or its error. Returns what [`State::read_within`] does.
@@ -176,11 +201,54 @@ impl<'a, W: WatchAccess> Reading<'a, W> {
             ReplyHeader { xid: request.xid, zxid, error: 0 }.write(&mut w);
             answered = answer(&mut w);
         });
+        if self.spliced_bytes.get() > 0 {
+            answered = answered.and_then(|()| self.correct_length(&mut out[start..]));
+        }
         let Err(refusal) = answered else {
             return Some((ReadDone { error: ErrorCode::Ok, malformed: None }, self.work.get()));
         };
         out.truncate(start);
+        if let Some(splices) = &self.splices {
+            splices.borrow_mut().truncate(start);
+        }
         (!matches!(refusal, Refusal::TooLarge)).then(|| (write_refusal(request, zxid, refusal, out), self.work.get()))
+    }
+
+    /// Includes the shared buffers in the frame's length.
+    fn correct_length(&self, frame: &mut [u8]) -> Result<(), Refusal> {
+        let (word, body) = frame.split_first_chunk_mut().expect("a frame starts with its length");
+        let length = i32::try_from(body.len() + self.spliced_bytes.get()).map_err(|_| ErrorCode::MarshallingError)?;
+        *word = length.to_be_bytes();
+        Ok(())
+    }
+
+    /// Writes a node's data, which it has as `shared` too if it is large. Returns the number of bytes that it copied.
+    #[inline]
+    pub fn write_data(&self, data: Option<&[u8]>, shared: Option<SharedBytes>, w: &mut Writer) -> usize {
+        let Some(shared) = shared else {
+            w.buffer(data);
+            return data.map_or(0, <[u8]>::len);
+        };
+
+        w.count(shared.len());
+        self.write_shared(&shared, w)
+    }
+
+    /// Returns the number of bytes that it copied.
+    fn write_shared(&self, buffer: &SharedBytes, w: &mut Writer) -> usize {
+        let Some(splices) = self.splices.as_ref().filter(|_| buffer.len() >= SPLICED_BYTES_MIN) else {
+            w.out.extend_from_slice(buffer);
+            return buffer.len();
+        };
+
+        splices.borrow_mut().push(w.out.len(), buffer.clone());
+        self.spliced_bytes.set(self.spliced_bytes.get() + buffer.len());
+        0
+    }
+
+    /// The position in the output, including this read's shared buffers.
+    fn position(&self, w: &Writer) -> usize {
+        w.out.len() + self.spliced_bytes.get()
     }
 
     /// Records work. Returns whether there is room for more.

@@ -90,9 +90,9 @@ impl MultiRead {
             {
                 completed.push((op, bytes));
             } else if let Some((mut listing, is_repeated)) = self.listing.take() {
-                let start = w.out.len();
+                let start = reading.position(w);
                 let is_complete = listing.advance(reading, w);
-                self.add_bytes(reading, w.out.len() - start, is_repeated)?;
+                self.add_bytes(reading, reading.position(w) - start, is_repeated)?;
                 if !is_complete {
                     self.listing = Some((listing, is_repeated));
                     return Ok(false);
@@ -130,8 +130,7 @@ impl MultiRead {
         }
         let bytes = node.data().map_or(0, <[u8]>::len);
         self.add_bytes(reading, bytes, is_repeated)?;
-        reading.spend(bytes);
-        w.buffer(node.data());
+        reading.spend(reading.write_data(node.data(), node.shared_data(), w));
         w.stat(&node.stat());
         Ok(Some(bytes))
     }

@@ -12,6 +12,7 @@ use crate::keeper::{self, KeeperRead};
 use crate::state::{State, WatchAccess};
 use oxkeeper_proto::client::{PathWatchRequest, ReplyHeader};
 use oxkeeper_proto::jute::{Reader, Writer};
+use oxkeeper_proto::splice::Splices;
 use oxkeeper_tree::ViewId;
 use oxkeeper_types::{ErrorCode, OpCode, Xid, Zxid};
 
@@ -30,6 +31,8 @@ pub struct SlicedRead {
     job: Result<Job, Refusal>,
     /// The output so far, without the response's header. Separate buffers, because growing one would copy it.
     chunks: Vec<Vec<u8>>,
+    /// One for each chunk.
+    splices: Vec<Splices>,
     bytes: usize,
 }
 
@@ -54,7 +57,7 @@ pub enum Slice {
 
 impl SlicedRead {
     pub fn begin(state: &State, context: ReadContext<impl WatchAccess>, request: ReadRequest) -> SlicedRead {
-        let (reading, mut first) = (Reading::new(state, state.tree.current_view(), context), Vec::new());
+        let (reading, mut first) = (Reading::new(state, state.tree.current_view(), context, None), Vec::new());
         let job = Job::begin(&reading, request, &mut Writer::new(&mut first));
         SlicedRead::new(state, request, job, first)
     }
@@ -66,14 +69,15 @@ impl SlicedRead {
         request: ReadRequest,
         read: KeeperRead,
     ) -> SlicedRead {
-        let reading = Reading::new(state, state.tree.current_view(), context);
+        let reading = Reading::new(state, state.tree.current_view(), context, None);
         SlicedRead::new(state, request, keeper::Job::begin(read, &reading, request.body).map(Job::Keeper), Vec::new())
     }
 
     fn new(State { tree }: &State, request: ReadRequest, job: Result<Job, Refusal>, first: Vec<u8>) -> SlicedRead {
         let ReadRequest { xid, op, body } = request;
         let (view, zxid, body) = (tree.view_id(), tree.last_processed(), body.to_vec());
-        SlicedRead { view, zxid, xid, op, body, job, bytes: first.len(), chunks: vec![first] }
+        let splices = vec![Splices::default()];
+        SlicedRead { view, zxid, xid, op, body, job, bytes: first.len(), chunks: vec![first], splices }
     }
 
     /// Whether each slice reads the current tree instead of the view. It must then wait while the server has no leader.
@@ -97,13 +101,30 @@ impl SlicedRead {
 
     /// Does about [`ReadContext::work_max`] of work. Must not be called again once it has returned anything but `More`.
     pub fn advance(&mut self, state: &State, context: ReadContext<impl WatchAccess>) -> Slice {
+        self.run_slice(state, context, false)
+    }
+
+    /// Like [`SlicedRead::advance`], but the chunks leave out large values and listings; see [`SlicedRead::take_splices`].
+    pub fn advance_shared(&mut self, state: &State, context: ReadContext<impl WatchAccess>) -> Slice {
+        self.run_slice(state, context, true)
+    }
+
+    /// The shared buffers of each chunk of [`Slice::Done`].
+    pub fn take_splices(&mut self) -> Vec<Splices> {
+        std::mem::take(&mut self.splices)
+    }
+
+    fn run_slice(&mut self, state: &State, context: ReadContext<impl WatchAccess>, shares: bool) -> Slice {
         let view = if self.reads_current_tree() { Some(state.tree.current_view()) } else { state.tree.view(self.view) };
         let Some(view) = view else { return Slice::ViewLost };
-        let (reading, mut chunk) = (Reading::new(state, view, context), Vec::new());
+        let mut chunk = Vec::new();
+        let mut splices = Splices::default();
+        let reading = Reading::new(state, view, context, shares.then_some(&mut splices));
         let job = self.job.as_mut().map_err(|refusal| *refusal);
         let advanced = job.and_then(|job| job.advance(&reading, &self.body, &mut Writer::new(&mut chunk)));
-        self.bytes += chunk.len();
+        self.bytes += chunk.len() + splices.bytes();
         self.chunks.push(chunk);
+        self.splices.push(splices);
         match (advanced, i32::try_from(HEADER_BYTES + self.bytes)) {
             (Err(refusal), _) => self.refuse(refusal),
             (_, Err(_)) => self.refuse(ErrorCode::MarshallingError.into()),
@@ -112,7 +133,8 @@ impl SlicedRead {
         }
     }
 
-    fn refuse(&self, refusal: Refusal) -> Slice {
+    fn refuse(&mut self, refusal: Refusal) -> Slice {
+        self.splices = vec![Splices::default()];
         let mut out = Vec::new();
         Slice::Done(write_refusal(self.request(), self.zxid, refusal, &mut out), vec![out])
     }
@@ -128,6 +150,7 @@ impl SlicedRead {
         let mut header = length.to_be_bytes().to_vec();
         ReplyHeader { xid: self.xid, zxid: self.zxid, error: 0 }.write(&mut Writer::new(&mut header));
         chunks.insert(header_at, header);
+        self.splices.insert(header_at, Splices::default());
         Slice::Done(ReadDone { error: ErrorCode::Ok, malformed: None }, chunks)
     }
 }

@@ -1,7 +1,8 @@
 //! Bounds the memory that all connections hold together.
 //!
-//! From half of the limit, a client must read its responses before it gets more, and large responses wait for room. Beyond the
-//! limit, the connections that have held the most for longest are closed. Their sessions survive.
+//! From half of the limit, a client must read its responses before it gets more, and large responses wait for room. Only
+//! clients that make no progress are closed to make that room. Beyond the limit they go first, and then the connections that
+//! have held the most for longest. Their sessions survive.
 
 use super::connection::Connection;
 use super::io_thread::Buffers;
@@ -21,16 +22,17 @@ use std::cmp::Reverse;
 pub(super) const SMALL_OUTPUT_BYTES: usize = 16 << 10;
 /// Identities up to this size are part of an idle connection's cost.
 const SMALL_IDENTITIES_BYTES: usize = 1 << 10;
-/// A client that holds a large buffer for this long gives way to one that has waited as long.
-const STALE_MICROS: u64 = 1_000_000;
-const STALE_BYTES_MIN: usize = 256 << 10;
+/// A read that has waited for this long evicts stuck clients, and goes ahead of newer reads.
+const OVERDUE_MICROS: u64 = 1_000_000;
+/// A stuck client that holds less is not closed for a waiting read.
+const STUCK_BYTES_MIN: usize = 256 << 10;
+const EVICTION_INTERVAL_MICROS: u64 = 100_000;
 const RETRY_MICROS: u64 = 5000;
 
 /// A read whose large response waits for room. Times are in microseconds.
 pub(super) struct DelayedRead {
     since: u64,
     retry_at: u64,
-    has_evicted: bool,
 }
 
 impl ClientPort {
@@ -47,17 +49,27 @@ impl ClientPort {
         if memory.are_buffers_above(1) { self.evict(memory.buffers_max(), |_| true) } else { Vec::new() }
     }
 
+    fn evict_stuck(&self, now: u64) {
+        let memory = &self.core.memory;
+        if now >= memory.next_eviction.load(Relaxed) {
+            memory.next_eviction.store(now + EVICTION_INTERVAL_MICROS, Relaxed);
+            self.evict(memory.buffers_max() / 2, |held| held.bytes() >= STUCK_BYTES_MIN && held.is_stuck(now));
+        }
+    }
+
+    /// Frees less than it expects if other connections hold the same shared buffers. The next call then continues.
     fn evict(&self, bytes_max: u64, may_evict: impl Fn(&Buffered) -> bool) -> Vec<Arc<ConnectionHandle>> {
         let holders = Vec::from_iter(lock(&self.links).values().filter(|link| link.buffered.bytes() > 0).cloned());
         let (mut evicted, mut others): (Vec<_>, Vec<_>) =
             holders.into_iter().partition(|link| link.buffered.is_evicted.load(Relaxed));
-        let mut bytes: u64 = others.iter().map(|link| link.buffered.bytes() as u64).sum();
+        let closing: u64 = evicted.iter().map(|link| link.buffered.bytes() as u64).sum();
+        let mut bytes = self.core.memory.buffers().saturating_sub(closing);
         let now = self.serving.clock.micros();
         if bytes <= bytes_max {
             return evicted;
         }
         others.retain(|link| may_evict(&link.buffered));
-        others.sort_by_cached_key(|link| Reverse(link.buffered.weight(now)));
+        others.sort_by_cached_key(|link| Reverse((link.buffered.is_stuck(now), link.buffered.weight(now))));
         for link in others {
             // Some slack, so that the next request does not repeat this scan.
             if bytes <= bytes_max / 8 * 7 {
@@ -94,6 +106,17 @@ impl Connection {
         bytes > SMALL_OUTPUT_BYTES && (bytes > OUTBOX_BYTES_HIGH || port.core.memory.are_buffers_above(2))
     }
 
+    /// Whether the response at `start` of the turn's output takes much memory that other responses do not hold already.
+    #[inline]
+    pub(super) fn needs_room(&self, port: &ClientPort, out: &[u8], start: usize) -> bool {
+        let memory = &port.core.memory;
+        let mut bytes = out.len() - start;
+        if !self.sender.splices.is_empty() && memory.are_buffers_above(2) {
+            bytes += memory.held.cost(self.sender.splices.since(start));
+        }
+        bytes > SMALL_OUTPUT_BYTES
+    }
+
     /// Whether a read with a large response must be repeated later. The wait is bounded, because it holds up the client's pings.
     pub(super) fn delays_large_response(&mut self, port: &ClientPort, scratch: &mut Buffers, op: OpCode) -> bool {
         let (memory, now) = (&port.core.memory, port.serving.clock.micros());
@@ -101,14 +124,16 @@ impl Connection {
         if !memory.are_buffers_above(2) || matches!(op, OpCode::SetWatches | OpCode::SetWatches2) {
             return false;
         }
-        let delayed = self.delayed_read.get_or_insert(DelayedRead { since: now, retry_at: 0, has_evicted: false });
-        if now - delayed.since >= 2 * STALE_MICROS {
-            return false;
-        }
-        if now - delayed.since >= STALE_MICROS && !std::mem::replace(&mut delayed.has_evicted, true) {
-            port.evict(memory.buffers_max() / 2, |held| {
-                held.bytes() >= STALE_BYTES_MIN && held.age(now) >= STALE_MICROS
-            });
+        let delayed = self.delayed_read.get_or_insert(DelayedRead { since: now, retry_at: 0 });
+        let waited = now - delayed.since;
+        if waited >= OVERDUE_MICROS {
+            port.evict_stuck(now);
+
+            // The client gives up after two thirds of its timeout, and may have been idle for one third.
+            let wait_max = u64::from(self.link.figures.timeout_ms.load(Relaxed).unsigned_abs()) * 1000 / 4;
+            if memory.buffers() <= memory.buffers_max() / 4 * 3 || waited >= wait_max {
+                return false;
+            }
         }
         if now >= delayed.retry_at {
             delayed.retry_at = now + RETRY_MICROS;
@@ -117,9 +142,21 @@ impl Connection {
         true
     }
 
+    /// Call this after each turn. A client that waits for the server is not stuck either.
+    #[inline]
+    pub(super) fn note_progress(&mut self, port: &ClientPort, has_input_changed: bool) {
+        let has_unsent = self.sender.waiting() > 0;
+        self.link.buffered.has_unsent.store(has_unsent, Relaxed);
+
+        let waits = self.stalled_since.is_some() || self.delayed_read.is_some() || self.is_reading_in_slices();
+        if std::mem::take(&mut self.sender.has_progressed) || !has_unsent && (has_input_changed || waits) {
+            self.link.buffered.progress_at.store(port.serving.clock.micros(), Relaxed);
+        }
+    }
+
     /// Call this after each turn. Returns whether the connection holds more than before.
     #[inline]
-    pub(super) fn count_buffers(&self, port: &ClientPort, input_bytes: usize) -> bool {
+    pub(super) fn count_buffers(&mut self, port: &ClientPort, input_bytes: usize) -> bool {
         let (buffered, memory, now) = (&self.link.buffered, &port.core.memory, || port.serving.clock.micros());
         if buffered.has_outbox() {
             self.link.outbox.inspect(|waiting| {
@@ -128,10 +165,13 @@ impl Connection {
             });
         }
         let read_bytes = if let LargeRead::Running(running) = &self.large_read { running.bytes() } else { 0 };
-        buffered.set_own(memory, input_bytes + self.sender.memory() + read_bytes + self.identity_bytes, now)
+        let unsent = self.sender.count_memory(&memory.held);
+        let has_grown = buffered.set_own(memory, input_bytes + unsent.private + read_bytes + self.identity_bytes, now);
+        buffered.set_shared(unsent.shared) || has_grown
     }
 
-    pub(super) fn release_buffers(&self, port: &ClientPort) {
+    pub(super) fn release_buffers(&mut self, port: &ClientPort) {
+        self.sender.forget_unsent();
         port.discard_outbox(&self.link);
         self.link.buffered.set_own(&port.core.memory, 0, || 0);
         port.core.memory.connections.fetch_sub(1, Relaxed);

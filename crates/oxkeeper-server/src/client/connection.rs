@@ -108,11 +108,13 @@ impl Connection {
         let is_settled = socket.protection() != Protection::Unsettled;
         let local_port = port.options.secure_client_address.and_then(|_| Some(socket.local_addr().ok()?.port()));
         let link = Arc::new(ConnectionHandle { local_port, ..ConnectionHandle::new(id, thread, peer, now.wall) });
+        let sender = Sender::new(socket);
+        link.buffered.socket.get_or_init(|| Arc::downgrade(&sender.socket));
         lock(&port.links).insert(id, link.clone());
         port.core.memory.connections.fetch_add(1, Relaxed);
         Ok(Connection {
             link,
-            sender: Sender::new(socket),
+            sender,
             sender_is_lent: false,
             protocol: Protocol::new(peer.ip(), port.options.frame_bytes_max, now.monotonic)
                 .with_sasl(port.sasl.is_some()),
@@ -176,11 +178,13 @@ impl Connection {
     pub(crate) fn run_turn(&mut self, port: &ClientPort, scratch: &mut Buffers) -> Turn {
         self.take_sender_back();
         let unsent_bytes = self.sender.waiting();
+        let input_bytes = self.pending.len();
         let turn = match self.process(port, scratch) {
             Turn::Open if self.sender.can_send_more() => Turn::Again,
             turn => turn,
         };
         self.touch_if_active(port, scratch, unsent_bytes);
+        self.note_progress(port, self.pending.len() != input_bytes);
         scratch.have_grown |= self.count_buffers(port, self.pending.capacity() + self.pacing.ahead_bytes());
         if turn == Turn::Open && self.waits_for_core_only() {
             self.link.sender.lend(self.sender.lend());
@@ -254,6 +258,7 @@ impl Connection {
         // A client that is disconnected for not reading gets no more output.
         if self.is_closing() && self.link.outbox.has_overflowed() {
             out.clear();
+            self.sender.splices.truncate(0);
         }
         let sent = self.sender.send(&mut out);
         out.clear();
@@ -299,7 +304,8 @@ impl Connection {
 
     /// Each turn processes at least one request, whatever the limit.
     pub(super) fn is_turn_over(&self, port: &ClientPort, out: &[u8]) -> bool {
-        self.work > 0 && self.work + out.len() >= port.turn_work_max || self.is_reading_in_slices()
+        self.work > 0 && self.work + out.len() + self.sender.splices.bytes() >= port.turn_work_max
+            || self.is_reading_in_slices()
     }
 
     fn on_write_error(&self, error: &io::Error) -> Turn {
@@ -526,8 +532,9 @@ impl Connection {
         if let Err(error) = registry.deregister(&*self.sender.socket) {
             tracing::debug!("deregistering /{}: {error}", socket_text(self.link.peer));
         }
-        lock(&port.links).remove(&self.link.conn);
+        // In this order, so that an eviction does not blame other connections for these buffers.
         self.release_buffers(port);
+        lock(&port.links).remove(&self.link.conn);
         lock(&port.admission).left(self.link.peer.ip());
         if self.has_session() && !port.close_watches(self.link.conn) {
             scratch.unwatching.push_back(self.link.conn);

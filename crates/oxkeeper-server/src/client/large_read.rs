@@ -113,7 +113,7 @@ impl Connection {
             Slice::More
         } else {
             let mut reads = lock(&port.metrics.io[self.link.thread].reads);
-            self.with_read_context(port, &mut reads, |context| running.read.advance(&state, context))
+            self.with_read_context(port, &mut reads, |context| running.read.advance_shared(&state, context))
         };
         drop(state);
         queue.is_running = false;
@@ -126,8 +126,13 @@ impl Connection {
             Slice::More => (queue.is_running, self.large_read) = (true, LargeRead::Running(running)),
             Slice::Done(done, chunks) => {
                 check_restored(running.read.request().op, done)?;
-                let (read, bytes) = (&running.read, chunks.iter().map(Vec::len).sum());
-                chunks.into_iter().for_each(|chunk| self.sender.queue(chunk));
+                let mut bytes = 0;
+                for (chunk, splices) in chunks.into_iter().zip(running.read.take_splices()) {
+                    bytes += chunk.len() + splices.bytes();
+                    self.sender.queue(chunk, splices);
+                }
+
+                let read = &running.read;
                 self.activity.on_late_response();
                 self.record_read(port, read.request(), done, read.zxid(), bytes);
                 self.account_large_read(port, read.request(), bytes, running.times);

@@ -1,7 +1,6 @@
 //! Carries out what the protocol state machine decodes: serves reads, submits writes, and applies the server's limits.
 
 use super::accounting::Tally;
-use super::buffers::SMALL_OUTPUT_BYTES;
 use super::connection::Connection;
 use super::io_thread::{Buffers, SUBMITTED_BYTES_MAX};
 use super::large_read::LargeRead;
@@ -339,17 +338,21 @@ impl Connection {
         let namespaces = reading.namespaces.get_or_insert_with(|| lock(&port.metrics.io[self.link.thread].reads));
         let (request, start) = (ReadRequest { xid, op, body }, out.len());
         let keeper = self.protocol.keeper.read(op_number, body);
+        let mut splices = std::mem::take(&mut self.sender.splices);
+        let spliced_before = splices.bytes();
+        let shared = Some(&mut splices);
         let served = match (&self.large_read, keeper) {
             (LargeRead::Waiting, _) => None,
-            (_, Some(read)) => {
-                self.with_read_context(port, namespaces, |context| read.serve(state, context, request, out))
-            }
+            (_, Some(read)) => self
+                .with_read_context(port, namespaces, |context| read.serve_shared(state, context, request, out, shared)),
             _ if port.keeper.serves_flags(request) => Some((self.read_keeper_flags(port, state, request, out), 0)),
-            _ => self.with_read_context(port, namespaces, |context| state.read_within(context, request, out)),
+            _ => self.with_read_context(port, namespaces, |context| state.read_shared(context, request, out, shared)),
         };
-        if (served.is_none() || out.len() - start > SMALL_OUTPUT_BYTES) && self.delays_large_response(port, scratch, op)
-        {
+        let response_bytes = out.len() - start + splices.bytes() - spliced_before;
+        self.sender.splices = splices;
+        if (served.is_none() || self.needs_room(port, out, start)) && self.delays_large_response(port, scratch, op) {
             out.truncate(start);
+            self.sender.splices.truncate(start);
             return Ok(false);
         }
         let Some((done, work)) = served else {
@@ -362,8 +365,8 @@ impl Connection {
         check_restored(op, done).inspect_err(|_| out.truncate(start))?;
         self.work += work;
         reading.tally.read(op, xid, body);
-        reading.tally.sample(&mut scratch.sampler, request, out.len() - start, work);
-        self.record_read(port, request, done, state.tree.last_processed(), out.len() - start);
+        reading.tally.sample(&mut scratch.sampler, request, response_bytes, work);
+        self.record_read(port, request, done, state.tree.last_processed(), response_bytes);
         Ok(true)
     }
 

@@ -1,14 +1,20 @@
 //! Divides the memory limit among its uses, and counts them. `docs/guide/disk-space.md` lists the shares.
 
+use super::held_buffers::HeldBuffers;
+use oxkeeper_machine::net::TcpStream;
 use oxkeeper_machine::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering::Relaxed};
+use oxkeeper_machine::sync::{Arc, Weak};
 use oxkeeper_tree::Memory;
 use std::sync::OnceLock;
+use std::time::Duration;
 
 /// The program, its stacks and its fixed buffers.
 const BASE_BYTES: u64 = 8 << 20;
 /// An idle connection, with its socket in the kernel.
 const CONNECTION_BYTES: u64 = 4 << 10;
 const TLS_CONNECTION_BYTES: u64 = 32 << 10;
+/// A client that neither reads nor completes its request for this long is stuck.
+const STUCK_MICROS: u64 = 2_000_000;
 
 /// The memory that a server stays within.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -86,8 +92,11 @@ pub(crate) struct MemoryState {
     saved: AtomicU64,
     watches: AtomicU64,
     pub connections: AtomicUsize,
-    /// The sum of all [`Buffered`].
+    /// The sum of all [`Buffered`], without shared buffers.
     buffers: AtomicUsize,
+    pub held: Arc<HeldBuffers>,
+    /// When a waiting read may next look for stuck clients, in microseconds.
+    pub next_eviction: AtomicU64,
     pub in_flight: AtomicUsize,
 }
 
@@ -126,7 +135,7 @@ impl MemoryState {
     }
 
     pub fn buffers(&self) -> u64 {
-        self.buffers.load(Relaxed) as u64
+        (self.buffers.load(Relaxed) + self.held.bytes()) as u64
     }
 
     /// What the others leave to the tree.
@@ -191,14 +200,32 @@ pub(crate) struct Buffered {
     own: AtomicUsize,
     /// Set under the outbox's lock.
     outbox: AtomicUsize,
+    /// The full size of the shared buffers in its unsent output, which [`HeldBuffers`] counts.
+    shared: AtomicUsize,
     /// Since when it has held any, in microseconds.
     since: AtomicU64,
+    /// When the client last made progress, in microseconds.
+    pub progress_at: AtomicU64,
+    pub has_unsent: AtomicBool,
+    pub socket: OnceLock<Weak<TcpStream>>,
     pub is_evicted: AtomicBool,
 }
 
 impl Buffered {
+    /// The most that closing the connection frees.
     pub fn bytes(&self) -> usize {
-        self.own.load(Relaxed) + self.outbox.load(Relaxed)
+        self.own.load(Relaxed) + self.outbox.load(Relaxed) + self.shared.load(Relaxed)
+    }
+
+    pub fn is_stuck(&self, now: u64) -> bool {
+        let idle = self.age(now).min(now.saturating_sub(self.progress_at.load(Relaxed)));
+        if idle < STUCK_MICROS {
+            return false;
+        }
+
+        // A socket becomes writable only once much of its buffer is free, and its thread may be late, so ask the kernel.
+        let socket = self.socket.get().filter(|_| self.has_unsent.load(Relaxed)).and_then(Weak::upgrade);
+        !socket.is_some_and(|socket| socket.is_draining(Duration::from_micros(STUCK_MICROS)))
     }
 
     /// Large buffers that have been held for long go first.
@@ -206,7 +233,7 @@ impl Buffered {
         self.bytes() as u128 * u128::from(self.age(now) + 1)
     }
 
-    pub fn age(&self, now: u64) -> u64 {
+    fn age(&self, now: u64) -> u64 {
         now.saturating_sub(self.since.load(Relaxed))
     }
 
@@ -218,6 +245,14 @@ impl Buffered {
     #[inline]
     pub fn set_own(&self, memory: &MemoryState, bytes: usize, now: impl FnOnce() -> u64) -> bool {
         self.set(&self.own, memory, bytes, now)
+    }
+
+    /// Call this after [`Buffered::set_own`], which starts the age.
+    #[inline]
+    pub fn set_shared(&self, bytes: usize) -> bool {
+        let before = self.shared.load(Relaxed);
+        self.shared.store(bytes, Relaxed);
+        bytes > before
     }
 
     pub fn set_outbox(&self, memory: &MemoryState, bytes: usize, now: impl FnOnce() -> u64) -> bool {

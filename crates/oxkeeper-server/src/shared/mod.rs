@@ -3,6 +3,7 @@
 pub mod combiner;
 pub mod connection;
 pub mod core_queue;
+pub(crate) mod held_buffers;
 pub mod history;
 pub(crate) mod hosting;
 pub(crate) mod incidents;

@@ -3,3 +3,4 @@
 pub mod handle;
 pub mod order;
 pub mod sender;
+mod unsent;

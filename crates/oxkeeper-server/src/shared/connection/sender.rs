@@ -3,25 +3,25 @@
 //! The I/O thread owns it, and lends it out ([`crate::shared::state::Lent`]) while the connection only waits for the core.
 
 use super::order::Order;
+use super::unsent::{COPIED_BYTES_MAX, Unsent, UnsentMemory};
+use crate::shared::held_buffers::HeldBuffers;
 use oxkeeper_machine::net::TcpStream;
 use oxkeeper_machine::sync::Arc;
-use std::collections::VecDeque;
+use oxkeeper_proto::splice::Splices;
 use std::io::{self, ErrorKind, Write};
 
 /// Bounds the time of one send, because the kernel copies as much as fits in the socket's buffer.
 const SEND_BYTES_MAX: usize = 512 << 10;
-/// Unsent output up to this size is copied and coalesced. Larger buffers are kept as they are.
-const COPIED_BYTES_MAX: usize = 64 << 10;
 
 #[derive(Debug)]
 pub struct Sender {
     pub socket: Arc<TcpStream>,
     pub order: Order,
-    /// Output that the socket has not accepted yet.
-    unsent: VecDeque<Vec<u8>>,
-    /// How much of the first buffer it has accepted.
-    offset: usize,
-    unsent_bytes: usize,
+    unsent: Unsent,
+    /// The shared buffers of the output that the next [`Sender::send`] gets.
+    pub(crate) splices: Splices,
+    /// The socket has accepted queued output since this was last cleared.
+    pub(crate) has_progressed: bool,
     /// The socket is full, and will raise an event when it has room.
     is_blocked: bool,
     /// A write error that occurred while the sender was lent out.
@@ -39,9 +39,9 @@ impl Sender {
         Sender {
             socket,
             order,
-            unsent: VecDeque::new(),
-            offset: 0,
-            unsent_bytes: 0,
+            unsent: Unsent::default(),
+            splices: Splices::default(),
+            has_progressed: false,
             is_blocked: false,
             failed: None,
             has_late_response: false,
@@ -56,24 +56,30 @@ impl Sender {
 
     /// The number of unsent bytes.
     pub fn waiting(&self) -> usize {
-        self.unsent_bytes
+        self.unsent.len()
     }
-    /// The memory of the unsent bytes. A large buffer is kept whole until its last byte is sent.
+    /// Enters the unsent shared buffers in `held`, and measures all unsent output.
     #[inline]
-    pub(crate) fn memory(&self) -> usize {
-        if self.unsent_bytes == 0 { 0 } else { self.unsent.iter().map(Vec::capacity).sum() }
+    pub(crate) fn count_memory(&mut self, held: &Arc<HeldBuffers>) -> UnsentMemory {
+        if self.unsent.is_empty() { UnsentMemory::default() } else { self.unsent.count(held) }
     }
     /// Whether there is unsent output for which no event will come.
     pub(crate) fn can_send_more(&self) -> bool {
-        self.unsent_bytes > 0 && !self.is_blocked
+        !self.unsent.is_empty() && !self.is_blocked
     }
     /// Discards the unsent bytes.
     pub fn forget_unsent(&mut self) {
-        (self.unsent, self.offset, self.unsent_bytes) = (VecDeque::new(), 0, 0);
+        self.unsent = Unsent::default();
     }
 
-    /// Writes a turn's output with one write(2), and buffers what the socket does not accept.
+    /// Writes a turn's output with one system call, and buffers what the socket does not accept.
     pub fn send(&mut self, out: &mut Vec<u8>) -> io::Result<()> {
+        if !self.splices.is_empty() {
+            let is_first = self.unsent.is_empty();
+            self.unsent.push_spliced(out, std::mem::take(&mut self.splices));
+            return if is_first { self.send_unsent() } else { Ok(()) };
+        }
+
         let mut sent = 0;
         if self.unsent.is_empty() {
             let part = &out[..out.len().min(SEND_BYTES_MAX)];
@@ -81,22 +87,17 @@ impl Sender {
             self.is_blocked = sent < part.len();
         }
         if out.len() - sent > COPIED_BYTES_MAX {
-            self.queue(std::mem::take(out));
-            (self.offset, self.unsent_bytes) = (self.offset + sent, self.unsent_bytes - sent);
+            self.unsent.push(std::mem::take(out));
+            self.unsent.advance(sent);
         } else if sent < out.len() {
-            self.queue(out[sent..].to_vec());
+            self.unsent.push(out[sent..].to_vec());
         }
         Ok(())
     }
 
     /// Adds output for [`Sender::send_unsent`].
-    pub(crate) fn queue(&mut self, bytes: Vec<u8>) {
-        self.unsent_bytes += bytes.len();
-        match self.unsent.back_mut() {
-            Some(last) if last.len() + bytes.len() <= COPIED_BYTES_MAX => last.extend_from_slice(&bytes),
-            _ if bytes.is_empty() => {}
-            _ => self.unsent.push_back(bytes),
-        }
+    pub(crate) fn queue(&mut self, bytes: Vec<u8>, splices: Splices) {
+        if splices.is_empty() { self.unsent.push(bytes) } else { self.unsent.push_spliced(&bytes, splices) }
     }
 
     pub fn send_unsent(&mut self) -> io::Result<()> {
@@ -105,17 +106,17 @@ impl Sender {
         }
         let mut room = SEND_BYTES_MAX;
         self.is_blocked = false;
-        while let Some(first) = self.unsent.front().filter(|_| room > 0 && !self.is_blocked) {
-            let part = &first[self.offset..first.len().min(self.offset + SEND_BYTES_MAX)];
-            let sent = write(&self.socket, part)?;
-            self.is_blocked = sent < part.len();
-            (self.offset, self.unsent_bytes, room) =
-                (self.offset + sent, self.unsent_bytes - sent, room.saturating_sub(sent));
-            if self.unsent_bytes == 0 {
-                self.forget_unsent();
-            } else if self.offset == first.len() {
-                self.unsent.pop_front();
-                self.offset = 0;
+        while room > 0 && self.can_send_more() {
+            match self.socket.send_prefix(&self.unsent.front(room)) {
+                Ok(0) => return Err(ErrorKind::WriteZero.into()),
+                Ok(sent) => {
+                    self.unsent.advance(sent);
+                    self.has_progressed = true;
+                    room -= sent;
+                }
+                Err(error) if error.kind() == ErrorKind::WouldBlock => self.is_blocked = true,
+                Err(error) if error.kind() == ErrorKind::Interrupted => {}
+                Err(error) => return Err(error),
             }
         }
         Ok(())

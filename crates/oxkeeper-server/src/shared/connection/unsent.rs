@@ -1,0 +1,152 @@
+//! The output that a socket has not accepted yet: a queue of private and shared buffers.
+
+use crate::shared::held_buffers::{HeldBuffers, Hold};
+use oxkeeper_machine::sync::Arc;
+use oxkeeper_proto::splice::{SharedBytes, Splices};
+use std::collections::VecDeque;
+use std::io::IoSlice;
+
+/// Private output up to this size is copied and coalesced. Larger buffers are kept as they are.
+pub(super) const COPIED_BYTES_MAX: usize = 64 << 10;
+
+#[derive(Debug)]
+enum Part {
+    Private(Vec<u8>),
+    /// It gets its hold only if it outlasts a turn, which most do not.
+    Shared(SharedBytes, Option<Hold>),
+}
+
+impl Part {
+    fn bytes(&self) -> &[u8] {
+        match self {
+            Part::Private(bytes) => bytes,
+            Part::Shared(bytes, _) => bytes,
+        }
+    }
+}
+
+/// The memory that unsent output keeps allocated, in bytes. A buffer is kept whole until its last byte is sent.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct UnsentMemory {
+    pub private: usize,
+    pub shared: usize,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Unsent {
+    parts: VecDeque<Part>,
+    /// How much of the first part is sent.
+    offset: usize,
+    len: usize,
+}
+
+impl Unsent {
+    #[inline]
+    pub fn len(&self) -> usize {
+        self.len
+    }
+
+    #[inline]
+    pub fn is_empty(&self) -> bool {
+        self.len == 0
+    }
+
+    pub fn push(&mut self, bytes: Vec<u8>) {
+        self.len += bytes.len();
+        match self.parts.back_mut() {
+            Some(Part::Private(last)) if last.len() + bytes.len() <= COPIED_BYTES_MAX => last.extend_from_slice(&bytes),
+            _ if bytes.is_empty() => {}
+            _ => self.parts.push_back(Part::Private(bytes)),
+        }
+    }
+
+    pub fn push_spliced(&mut self, bytes: &[u8], splices: Splices) {
+        let mut start = 0;
+        for (offset, buffer) in splices {
+            self.push(bytes[start..offset].to_vec());
+            self.len += buffer.len();
+            self.parts.push_back(Part::Shared(buffer, None));
+            start = offset;
+        }
+        self.push(bytes[start..].to_vec());
+    }
+
+    /// The first `bytes_max` bytes.
+    pub fn front(&self, bytes_max: usize) -> Vec<IoSlice<'_>> {
+        let mut slices = Vec::new();
+        let mut offset = self.offset;
+        let mut room = bytes_max;
+        for part in &self.parts {
+            let rest = &part.bytes()[std::mem::take(&mut offset)..];
+            let length = rest.len().min(room);
+            slices.push(IoSlice::new(&rest[..length]));
+
+            room -= length;
+            if room == 0 {
+                break;
+            }
+        }
+        slices
+    }
+
+    /// Removes bytes that the socket has accepted.
+    pub fn advance(&mut self, sent: usize) {
+        self.len -= sent;
+        if self.is_empty() {
+            *self = Unsent::default();
+            return;
+        }
+
+        self.offset += sent;
+        while self.offset >= self.parts[0].bytes().len() {
+            self.offset -= self.parts[0].bytes().len();
+            self.parts.pop_front();
+        }
+    }
+
+    /// Enters the shared buffers in `held`, and measures the queue.
+    pub fn count(&mut self, held: &Arc<HeldBuffers>) -> UnsentMemory {
+        let mut memory = UnsentMemory { private: self.parts.capacity() * size_of::<Part>(), shared: 0 };
+        for part in &mut self.parts {
+            match part {
+                Part::Private(bytes) => memory.private += bytes.capacity(),
+                Part::Shared(bytes, hold) => {
+                    hold.get_or_insert_with(|| held.hold(bytes));
+                    memory.shared += bytes.capacity();
+                }
+            }
+        }
+        memory
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn partial_writes_of_any_size_keep_the_order_and_release_the_buffers() {
+        const EXPECTED: &[u8] = b"abcXYZXYZdeXYZf";
+        let held = Arc::new(HeldBuffers::default());
+        let value = SharedBytes::new(b"XYZ".to_vec());
+
+        for step in 1..=EXPECTED.len() {
+            let mut splices = Splices::default();
+            for offset in [2, 2, 4] {
+                splices.push(offset, value.clone());
+            }
+
+            let mut unsent = Unsent::default();
+            unsent.push(b"a".to_vec());
+            unsent.push_spliced(b"bcde", splices);
+            unsent.push(b"f".to_vec());
+            assert_eq!((unsent.count(&held).shared, held.bytes()), (9, 3));
+
+            for expected in EXPECTED.chunks(step) {
+                assert_eq!(Vec::from_iter(unsent.front(step).iter().flat_map(|slice| slice.to_vec())), expected);
+                unsent.advance(expected.len());
+            }
+            assert_eq!((unsent.len(), held.bytes(), SharedBytes::strong_count(&value)), (0, 0, 1));
+        }
+    }
+}
