@@ -5,6 +5,7 @@ use oxkeeper_proto::client::{
     CreateRequest, DeleteRequest, MultiOp, PathWatchRequest, SetDataRequest, SetWatches2Request, write_multi,
 };
 use oxkeeper_proto::jute::Writer;
+use oxkeeper_proto::splice::Splices;
 use oxkeeper_replica::Options;
 use oxkeeper_replica::read::{ReadContext, ReadRequest, Slice, SlicedRead};
 use oxkeeper_replica::state::Caller;
@@ -135,4 +136,68 @@ fn set_watches_restores_every_list() {
         w.out.pop();
     };
     assert_eq!(compare(OpCode::SetWatches2, false, truncated), 0);
+}
+
+fn joined(mut bytes: Vec<u8>, splices: Splices) -> Vec<u8> {
+    for (offset, buffer) in splices.into_iter().rev() {
+        bytes.splice(offset..offset, buffer.iter().copied());
+    }
+    bytes
+}
+
+/// Compares the whole and the sliced response with a copied one, and returns the number of shared bytes.
+fn compare_shared(op: OpCode, write: impl FnOnce(&mut Writer)) -> usize {
+    let (mut server, conn) = populated();
+    (0..600).for_each(|n| create(&mut server, conn, &format!("/dir/{n:040}"), 0));
+    let set = SetDataRequest { path: "/dir".into(), data: Some(&[7; 50_000]), version: -1 };
+    server.call(conn, OpCode::SetData.number(), |w| set.write(w));
+
+    let mut body = Vec::new();
+    write(&mut Writer::new(&mut body));
+    let request = ReadRequest { xid: Xid(9), op, body: &body };
+    let mut expected = Vec::new();
+    with_context(&mut server, conn, usize::MAX, |state, cx| state.read_within(cx, request, &mut expected));
+
+    let mut out = Vec::new();
+    let mut splices = Splices::default();
+    for _ in 0..2 {
+        with_context(&mut server, conn, usize::MAX, |state, cx| {
+            state.read_shared(cx, request, &mut out, Some(&mut splices))
+        });
+    }
+    let shared_bytes = splices.bytes() / 2;
+    assert!(joined(out, splices) == expected.repeat(2));
+    if op == OpCode::GetData {
+        return shared_bytes;
+    }
+
+    let mut read = with_context(&mut server, conn, 1500, |state, cx| SlicedRead::begin(state, cx, request));
+    server.state.tree.keep_views(&[server.state.tree.view_id()]);
+    churn(&mut server, conn, 0);
+    for _ in 0..10_000 {
+        if let Slice::Done(_, chunks) =
+            with_context(&mut server, conn, 1500, |state, cx| read.advance_shared(state, cx))
+        {
+            let sent = chunks.into_iter().zip(read.take_splices()).flat_map(|(chunk, splices)| joined(chunk, splices));
+            assert!(sent.eq(expected));
+            return shared_bytes;
+        }
+    }
+    panic!("no progress");
+}
+
+#[test]
+fn large_values_and_listings_are_shared() {
+    assert_eq!(compare_shared(OpCode::GetData, |w| path("/dir").write(w)), 50_000);
+    for op in [OpCode::GetChildren, OpCode::GetChildren2] {
+        assert!(compare_shared(op, |w| path("/dir").write(w)) > 26_000);
+    }
+    assert!(compare_shared(OpCode::MultiRead, |w| write_multi(&reads(), w)) > 76_000);
+}
+
+#[test]
+fn shared_buffers_count_towards_the_limit_of_a_multi_read() {
+    for op in [MultiOp::GetData(path("/dir")), MultiOp::GetChildren(path("/dir"))] {
+        assert_eq!(compare_shared(OpCode::MultiRead, |w| write_multi(&vec![op; 200], w)), 0);
+    }
 }

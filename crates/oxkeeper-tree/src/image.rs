@@ -150,7 +150,7 @@ impl Tree {
     pub fn succeed(&mut self, predecessor: &Tree) {
         assert!(self.images.is_empty(), "images of a tree that nobody serves");
         self.images_made = predecessor.images_made;
-        self.generation = predecessor.generation + 1;
+        self.generation = self.generation.max(predecessor.generation + 1);
     }
 
     fn image(&self, id: ImageId) -> &Image {

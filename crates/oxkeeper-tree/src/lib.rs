@@ -31,6 +31,7 @@ mod node;
 mod quota;
 mod read;
 mod replay;
+mod segment;
 mod sessions;
 mod slab;
 mod tree;
@@ -44,9 +45,10 @@ pub use memory::Memory;
 pub use quota::{QuotaTotals, QuotaUsage, StatsTrack};
 pub use read::{Children, Node};
 pub use replay::ReplayOutcome;
+pub use segment::EncodedNames;
 pub use sessions::Sessions;
 pub use tree::{Tree, TreeOptions};
-pub use view::{ListCursor, View, ViewId, ViewNode};
+pub use view::{ListCursor, Names, View, ViewId, ViewNode};
 
 #[cfg(test)]
 mod tests;

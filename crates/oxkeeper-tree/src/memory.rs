@@ -2,6 +2,7 @@
 
 use crate::content::{Content, Modified, SHARED_BYTES_MIN};
 use crate::node::{Extension, Record};
+use crate::segment::Segment;
 use crate::slab::Slab;
 use crate::tree::Tree;
 use oxkeeper_types::Acl;
@@ -27,6 +28,8 @@ pub struct Memory {
     pub vacant: u64,
     /// The old states of nodes that have changed since a snapshot in progress began.
     pub saved: u64,
+    /// Encoded listings, which [`Tree::trim_listings`] bounds.
+    pub listings: u64,
 }
 
 impl Memory {
@@ -63,10 +66,12 @@ impl Tree {
         let slots = nodes * NODE_BYTES + extensions * extension_bytes + self.sessions.len() * SESSION_BYTES;
         let vacant = (self.nodes.slots() as usize - nodes) * SLOT_BYTES
             + (self.extensions.slots() as usize - extensions) * extension_bytes;
+        let segments = self.segments.slab.len() * Slab::<Segment>::SLOT_BYTES;
         Memory {
-            live: (slots + self.content_bytes + self.acls.bytes()) as u64,
+            live: (slots + segments + self.content_bytes + self.acls.bytes()) as u64,
             vacant: vacant as u64,
             saved: self.images.iter().map(|image| image.saved_bytes as u64).sum(),
+            listings: self.segments.cached_bytes() as u64,
         }
     }
 

@@ -32,8 +32,7 @@ pub(crate) struct Record {
     pub(crate) next: NodeId,
     pub(crate) prev: NodeId,
     pub(crate) acl: AclIndex,
-    /// The [`Extension`], or `NO_EXTENSION`.
-    pub(crate) extension: u32,
+    pub(crate) link: Link,
     pub(crate) version: i32,
     /// CRC-32 of path and data, from which the node's digest follows by hashing the stat only. Unused (0) where the
     /// digest is off or does not cover the node.
@@ -42,7 +41,33 @@ pub(crate) struct Record {
     pub(crate) digest: u32,
 }
 
-pub(crate) const NO_EXTENSION: u32 = u32::MAX;
+/// The slot of a node's [`Extension`], of its [segment](crate::segment), or neither. A node with both keeps the segment in its
+/// extension, so that segments make no node larger.
+#[derive(Clone, Copy)]
+pub(crate) struct Link(u32);
+
+impl Link {
+    pub(crate) const NONE: Link = Link(u32::MAX);
+    const FIRST_SEGMENT: u32 = 3 << 30;
+
+    pub(crate) fn to_extension(slot: u32) -> Link {
+        assert!(slot < Link::FIRST_SEGMENT, "{slot} extensions in one tree");
+        Link(slot)
+    }
+
+    pub(crate) fn to_segment(slot: u32) -> Link {
+        assert!(slot < Link::NONE.0 - Link::FIRST_SEGMENT, "{slot} segments in one tree");
+        Link(Link::FIRST_SEGMENT + slot)
+    }
+
+    pub(crate) fn extension(self) -> Option<u32> {
+        (self.0 < Link::FIRST_SEGMENT).then_some(self.0)
+    }
+
+    fn segment(self) -> Option<u32> {
+        self.0.checked_sub(Link::FIRST_SEGMENT).filter(|_| self.0 != Link::NONE.0)
+    }
+}
 
 const _: () = assert!(Slab::<Record>::SLOT_BYTES == 64, "every byte here is a megabyte per million znodes");
 
@@ -64,9 +89,17 @@ pub(crate) struct Extension {
     pub(crate) subtree_nodes: NonZeroU32,
     /// The data of its descendants.
     pub(crate) bytes_below: u64,
+    /// What [`Record::link`] would be without the extension.
+    pub(crate) link: Link,
 }
 
+const _: () = assert!(Slab::<Extension>::SLOT_BYTES == 56, "every ephemeral znode has one");
+
 impl Record {
+    pub(crate) fn segment(&self, extension: Option<&Extension>) -> Option<u32> {
+        extension.map_or(self.link, |e| e.link).segment()
+    }
+
     pub(crate) fn stat_persisted(&self, extension: Option<&Extension>) -> StatPersisted {
         let (pzxid, owner, cversion, aversion) = match extension {
             Some(e) => (e.pzxid, e.owner, e.cversion, e.aversion),
@@ -89,7 +122,7 @@ impl Record {
 
 impl Extension {
     /// The default values, for a node without an extension.
-    pub(crate) fn absent(czxid: Zxid) -> Extension {
+    pub(crate) fn absent(czxid: Zxid, link: Link) -> Extension {
         Extension {
             pzxid: czxid,
             owner: 0,
@@ -101,6 +134,7 @@ impl Extension {
             owner_prev: NodeId::NONE,
             subtree_nodes: NonZeroU32::MIN,
             bytes_below: 0,
+            link,
         }
     }
 

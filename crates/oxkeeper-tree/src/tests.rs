@@ -2,6 +2,7 @@
 
 mod behaviour;
 mod images;
+mod listings;
 mod model;
 mod random;
 mod views;

@@ -10,8 +10,9 @@ use crate::ephemeral::Owned;
 use crate::image::{Image, SavedTable};
 use crate::index::Index;
 use crate::memory::content_bytes;
-use crate::node::{AclIndex, Extension, NO_EXTENSION, NodeId, Record};
+use crate::node::{AclIndex, Extension, Link, NodeId, Record};
 use crate::quota::Quotas;
+use crate::segment::Segments;
 use crate::sessions::Sessions;
 use crate::slab::Slab;
 use crate::view::{Undo, ViewId};
@@ -40,6 +41,7 @@ pub struct Tree {
     pub(crate) options: TreeOptions,
     pub(crate) nodes: Slab<Record>,
     pub(crate) extensions: Slab<Extension>,
+    pub(crate) segments: Segments,
     pub(crate) index: Index,
     pub(crate) acls: AclCache,
     pub(crate) owned: Owned,
@@ -103,6 +105,7 @@ impl Tree {
         Tree {
             nodes: Slab::new(),
             extensions: Slab::new(),
+            segments: Segments::new(),
             index: Index::new(options.hash_seed),
             acls: AclCache::new(options.hash_seed),
             owned: Owned::default(),
@@ -175,8 +178,7 @@ impl Tree {
     }
 
     pub(crate) fn extension(&self, id: NodeId) -> Option<&Extension> {
-        let extension = self.record(id).extension;
-        (extension != NO_EXTENSION).then(|| self.extensions.get(extension))
+        self.record(id).link.extension().map(|slot| self.extensions.get(slot))
     }
 
     pub(crate) fn num_children(&self, id: NodeId) -> u32 {
@@ -217,10 +219,12 @@ impl Tree {
     pub(crate) fn extension_mut(&mut self, id: NodeId) -> &mut Extension {
         self.save_for_views(id);
         let node = self.nodes.get_mut(id.0);
-        if node.extension == NO_EXTENSION {
-            node.extension = self.extensions.insert(Extension::absent(node.czxid));
-        }
-        self.extensions.get_mut(node.extension)
+        let slot = node.link.extension().unwrap_or_else(|| {
+            let slot = self.extensions.insert(Extension::absent(node.czxid, node.link));
+            node.link = Link::to_extension(slot);
+            slot
+        });
+        self.extensions.get_mut(slot)
     }
 
     pub(crate) fn covers(&self, path: &str) -> bool {
@@ -275,7 +279,7 @@ impl Tree {
         let mut at = self.record(id).parent;
         while at != NodeId::NONE {
             let ancestor = self.nodes.get(at.0);
-            let totals = self.extensions.get_mut(ancestor.extension);
+            let totals = self.extensions.get_mut(ancestor.link.extension().expect("a parent has an extension"));
             let count = totals.subtree_nodes.get().wrapping_add_signed(nodes);
             totals.subtree_nodes = NonZeroU32::new(count).expect("a subtree contains its root");
             totals.bytes_below = totals.bytes_below.wrapping_add_signed(bytes);
@@ -297,7 +301,7 @@ impl Tree {
             next: NodeId::NONE,
             prev: NodeId::NONE,
             acl: new.acl,
-            extension: NO_EXTENSION,
+            link: Link::NONE,
             version: stat.version,
             content_crc: content_crc.0,
             digest: 0,
@@ -337,8 +341,8 @@ impl Tree {
         let record = self.nodes.remove(id.0);
         self.content_bytes -= content_bytes(&record.content);
         self.index.remove(self.index.hash(record.parent, record.content.name()), id);
-        if record.extension != NO_EXTENSION {
-            self.extensions.remove(record.extension);
+        if let Some(slot) = record.link.extension() {
+            self.extensions.remove(slot);
         }
         self.acls.release(record.acl);
         record
@@ -348,6 +352,7 @@ impl Tree {
     fn link_child(&mut self, parent: NodeId, id: NodeId) {
         let extension = self.extension_mut(parent);
         extension.num_children += 1;
+        let num_children = extension.num_children;
         let first = extension.first_child;
         if first == NodeId::NONE {
             extension.first_child = id;
@@ -359,6 +364,7 @@ impl Tree {
         self.record_mut(last).next = id;
         let node = self.record_mut(id);
         (node.next, node.prev) = (first, last);
+        self.join_segment(id, num_children);
     }
 
     fn unlink_child(&mut self, id: NodeId) {
@@ -371,6 +377,7 @@ impl Tree {
         }
         self.record_mut(prev).next = next;
         self.record_mut(next).prev = prev;
+        self.leave_segment(id);
     }
 }
 

@@ -5,6 +5,7 @@
 //! previous state, so a view costs only what changes while it is in use. Unlike an image, it supports lookups and listings.
 
 use crate::node::{Extension, NodeId, Record};
+use crate::segment::{EncodedNames, FEW_NAMES};
 use crate::tree::Tree;
 use oxkeeper_proto::splice::SharedBytes;
 use oxkeeper_types::{AclList, SessionId, Stat};
@@ -41,6 +42,7 @@ struct SavedNode {
 pub struct View<'a> {
     tree: &'a Tree,
     undo: &'a Undo,
+    id: ViewId,
 }
 
 /// A node in a [`View`].
@@ -57,6 +59,17 @@ pub struct ListCursor {
     next: NodeId,
     left: usize,
     follows_owner: bool,
+}
+
+/// The next part of a listing.
+#[derive(Clone, Copy, Debug)]
+pub enum Names<'a> {
+    One(&'a str),
+    Many {
+        encoded: &'a EncodedNames,
+        /// The number of nodes that it took to get them.
+        visited: usize,
+    },
 }
 
 impl ListCursor {
@@ -83,7 +96,7 @@ impl Tree {
 
     /// The current state.
     pub fn current_view(&self) -> View<'_> {
-        View { tree: self, undo: &UNCHANGED }
+        View { tree: self, undo: &UNCHANGED, id: self.view_id() }
     }
 
     /// `None` if the view was not kept, or belongs to a tree that this one has replaced.
@@ -91,7 +104,7 @@ impl Tree {
         if id == self.view_id() {
             return Some(self.current_view());
         }
-        self.views.iter().find(|(kept, _)| *kept == id).map(|(_, undo)| View { tree: self, undo })
+        self.views.iter().find(|(kept, _)| *kept == id).map(|(_, undo)| View { tree: self, undo, id })
     }
 
     /// A session's ephemeral nodes in order of creation, for the view of the current state.
@@ -173,6 +186,33 @@ impl<'a> View<'a> {
             false => node.record().next,
         };
         Some(node)
+    }
+
+    /// Like [`View::next`] for names alone, of which it returns many at once where it can.
+    #[inline]
+    pub fn next_names(self, cursor: &mut ListCursor) -> Option<Names<'a>> {
+        let node = self.next(cursor)?;
+        if cursor.left < FEW_NAMES as usize || cursor.follows_owner {
+            return Some(Names::One(node.name()));
+        }
+
+        Some(self.take_segment(node, cursor).unwrap_or_else(|| Names::One(node.name())))
+    }
+
+    /// Moves the cursor past the rest of the segment that starts with `first`.
+    fn take_segment(self, first: ViewNode<'a>, cursor: &mut ListCursor) -> Option<Names<'a>> {
+        let segment = self.tree.segments.slab.try_get(first.record().segment(first.extension())?)?;
+        if segment.first != first.id || segment.generation > self.id.0 {
+            return None;
+        }
+
+        let names = match segment.encoded.get() {
+            Some(encoded) => Names::Many { encoded, visited: 1 },
+            None => Names::Many { encoded: self.tree.encode_segment(segment)?, visited: segment.count as usize },
+        };
+        cursor.next = self.existing(segment.last).record().next;
+        cursor.left -= segment.count as usize - 1;
+        Some(names)
     }
 
     /// Replaces the content of `path` with the path of a node other than the root.

@@ -5,7 +5,7 @@ use crate::state::WatchAccess;
 use crate::watch::WatchKind;
 use oxkeeper_proto::client::{PathRequest, PathWatchRequest};
 use oxkeeper_proto::jute::{Reader, Writer};
-use oxkeeper_tree::{ListCursor, ViewNode};
+use oxkeeper_tree::{ListCursor, Names, ViewNode};
 use oxkeeper_types::path::utf16_length;
 use oxkeeper_types::{ErrorCode, Perms, Stat};
 
@@ -28,11 +28,20 @@ impl Listing {
 
     /// Returns whether the list is complete.
     pub fn advance(&mut self, reading: &Reading<impl WatchAccess>, w: &mut Writer) -> bool {
-        while let Some(child) = reading.view.next(&mut self.cursor) {
-            let name = child.name();
-            w.string(name);
-            self.length += utf16_length(name);
-            if !reading.spend(ITEM_WORK + name.len()) && self.cursor.remaining() > 0 {
+        while let Some(names) = reading.view.next_names(&mut self.cursor) {
+            let work = match names {
+                Names::One(name) => {
+                    w.string(name);
+                    self.length += utf16_length(name);
+                    ITEM_WORK + name.len()
+                }
+                Names::Many { encoded, visited } => {
+                    let encoded_now = if visited > 1 { encoded.bytes.len() } else { 0 };
+                    self.length += encoded.utf16_length;
+                    ITEM_WORK * visited + encoded_now + reading.write_shared(&encoded.bytes, w)
+                }
+            };
+            if !reading.spend(work) && self.cursor.remaining() > 0 {
                 return false;
             }
         }
@@ -45,7 +54,6 @@ impl<W: WatchAccess> Reading<'_, W> {
     pub(super) fn get_children(&self, r: &mut Reader, w: &mut Writer, with_stat: bool) -> Result<(), Refusal> {
         let request = PathWatchRequest::read(r)?;
         let mut listing = Listing::begin(self.readable(&request.path)?, with_stat, w);
-        self.require_room(listing.cursor.remaining() * ITEM_WORK)?;
         if !listing.advance(self, w) {
             return Err(Refusal::TooLarge);
         }

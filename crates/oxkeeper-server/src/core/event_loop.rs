@@ -287,6 +287,7 @@ impl<R: CoreReplica + 'static> EventLoop<R> {
         let serving = self.share.serving.clone();
         let mut state = serving.handover.write();
         self.share.port.views.preserve(&mut state.tree);
+        state.tree.trim_listings(self.share.queue.memory.listings_max());
         let mut watches = lock(&serving.watches);
         let locked = serving.clock.moment();
         let now = locked.now;

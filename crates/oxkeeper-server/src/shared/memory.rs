@@ -90,6 +90,7 @@ pub(crate) struct MemoryState {
     live: AtomicU64,
     needed: AtomicU64,
     saved: AtomicU64,
+    listings: AtomicU64,
     watches: AtomicU64,
     pub connections: AtomicUsize,
     /// The sum of all [`Buffered`], without shared buffers.
@@ -116,6 +117,7 @@ impl MemoryState {
         self.live.store(tree.live, Relaxed);
         self.needed.store(tree.needed(), Relaxed);
         self.saved.store(tree.saved, Relaxed);
+        self.listings.store(tree.listings, Relaxed);
         self.watches.store(watches, Relaxed);
     }
 
@@ -149,6 +151,11 @@ impl MemoryState {
         Some(limit.budget().saturating_sub(self.needed.load(Relaxed) + self.connection_bytes()) + limit.watch_grace())
     }
 
+    /// For the tree's encoded listings.
+    pub fn listings_max(&self) -> usize {
+        self.limit().map_or(usize::MAX, |limit| limit.share(32))
+    }
+
     pub fn admits_connection(&self) -> bool {
         self.limit().is_none_or(|limit| {
             let left = limit.budget().saturating_sub(self.needed.load(Relaxed));
@@ -173,6 +180,7 @@ impl MemoryState {
     }
 
     fn half_of_rest(&self, taken: u64) -> u64 {
+        let taken = taken + self.listings.load(Relaxed);
         let rest = |of: &Settings| (of.limit.bytes.saturating_sub(BASE_BYTES + taken) / 2).max(of.buffers_min);
         self.settings.get().map_or(u64::MAX, rest)
     }

@@ -1,0 +1,229 @@
+//! Keeps the listings of large directories encoded, because following a ring through reused slots misses the cache at each step.
+//!
+//! A large ring is divided into segments of consecutive siblings. The first listing encodes a segment's names, and later
+//! responses share that buffer. A create or delete discards only the buffer of its own segment.
+
+use crate::node::{Link, NodeId};
+use crate::slab::Slab;
+use crate::tree::Tree;
+use oxkeeper_proto::jute::Writer;
+use oxkeeper_proto::splice::SharedBytes;
+use oxkeeper_types::path::utf16_length;
+use std::sync::OnceLock;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+
+/// So many names are cheap to visit: a directory's first ones get no segment, and a segment that shrinks to this is merged.
+/// Tests use tiny segments, so that their random histories cross many boundaries.
+pub(crate) const FEW_NAMES: u32 = if cfg!(test) { 1 } else { 16 };
+const NAMES_MAX: u32 = if cfg!(test) { 3 } else { 256 };
+const BYTES_MAX: usize = 64 << 10;
+/// Applies until the first [`Tree::trim_listings`].
+const DEFAULT_CACHE_BYTES: usize = 4 << 20;
+/// Bounds the time of one [`Tree::trim_listings`].
+const TRIMMED_SLOTS_MAX: u32 = 256;
+
+/// The names of consecutive siblings.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct EncodedNames {
+    /// Jute strings, without a count.
+    pub bytes: SharedBytes,
+    /// Their total length as Java counts it.
+    pub utf16_length: usize,
+}
+
+pub(crate) struct Segment {
+    pub first: NodeId,
+    pub last: NodeId,
+    pub count: u32,
+    /// The sum of [`encoded_len`].
+    bytes: usize,
+    /// The tree's generation at the last change. Older views cannot use the segment.
+    pub generation: u64,
+    /// Readers fill it through `&Tree`. No response depends on whether they have.
+    pub encoded: OnceLock<EncodedNames>,
+}
+
+impl Segment {
+    fn has_room(&self, count: u32, bytes: usize) -> bool {
+        self.count + count <= NAMES_MAX && self.bytes + bytes <= BYTES_MAX
+    }
+}
+
+pub(crate) struct Segments {
+    pub slab: Slab<Segment>,
+    cached_bytes: AtomicUsize,
+    cached_bytes_max: usize,
+    /// The slot that was trimmed last.
+    trimmed: u32,
+}
+
+impl Segments {
+    pub fn new() -> Segments {
+        Segments {
+            slab: Slab::new(),
+            cached_bytes: AtomicUsize::new(0),
+            cached_bytes_max: DEFAULT_CACHE_BYTES,
+            trimmed: 0,
+        }
+    }
+
+    pub fn cached_bytes(&self) -> usize {
+        self.cached_bytes.load(Relaxed)
+    }
+
+    fn discard_encoding(&mut self, slot: u32) -> &mut Segment {
+        let segment = self.slab.get_mut(slot);
+        if let Some(encoded) = segment.encoded.take() {
+            *self.cached_bytes.get_mut() -= encoded.bytes.capacity();
+        }
+        segment
+    }
+}
+
+fn encoded_len(name: &str) -> usize {
+    size_of::<i32>() + name.len()
+}
+
+impl Tree {
+    /// Limits the memory of encoded listings. Call this regularly: near the limit it discards some, to make room for the
+    /// directories that are listed now.
+    #[inline]
+    pub fn trim_listings(&mut self, bytes_max: usize) {
+        let segments = &mut self.segments;
+        segments.cached_bytes_max = bytes_max;
+
+        for _ in 0..TRIMMED_SLOTS_MAX {
+            if segments.cached_bytes() <= bytes_max / 8 * 7 {
+                break;
+            }
+
+            segments.trimmed = (segments.trimmed + 1) % segments.slab.slots();
+            if segments.slab.try_get(segments.trimmed).is_some() {
+                segments.discard_encoding(segments.trimmed);
+            }
+        }
+    }
+
+    /// `None` if there is no room to keep the result.
+    pub(crate) fn encode_segment<'a>(&self, segment: &'a Segment) -> Option<&'a EncodedNames> {
+        if self.segments.cached_bytes() + segment.bytes > self.segments.cached_bytes_max {
+            return None;
+        }
+
+        Some(segment.encoded.get_or_init(|| {
+            let mut bytes = Vec::with_capacity(segment.bytes);
+            let mut length = 0;
+            let mut id = segment.first;
+            for _ in 0..segment.count {
+                let node = self.record(id);
+                Writer::new(&mut bytes).string(node.content.name());
+                length += utf16_length(node.content.name());
+                id = node.next;
+            }
+
+            self.segments.cached_bytes.fetch_add(bytes.capacity(), Relaxed);
+            EncodedNames { bytes: SharedBytes::new(bytes), utf16_length: length }
+        }))
+    }
+
+    /// Call this after a node has become the last of `num_children`.
+    pub(crate) fn join_segment(&mut self, id: NodeId, num_children: u32) {
+        let node = self.record(id);
+        let bytes = encoded_len(node.content.name());
+        let slot = match self.segment_of(node.prev) {
+            Some(slot) if self.segments.slab.get(slot).has_room(1, bytes) => slot,
+            _ if num_children <= FEW_NAMES => return,
+            _ => {
+                let empty =
+                    Segment { first: id, last: id, count: 0, bytes: 0, generation: 0, encoded: OnceLock::new() };
+                self.segments.slab.insert(empty)
+            }
+        };
+
+        let segment = self.change_segment(slot);
+        segment.last = id;
+        segment.count += 1;
+        segment.bytes += bytes;
+        self.set_segment(id, slot);
+    }
+
+    /// Call this after a node has left the ring, while its record still names its neighbours.
+    pub(crate) fn leave_segment(&mut self, id: NodeId) {
+        let Some(slot) = self.segment_of(id) else { return };
+        let node = self.record(id);
+        let next = node.next;
+        let prev = node.prev;
+        let bytes = encoded_len(node.content.name());
+
+        let segment = self.change_segment(slot);
+        segment.count -= 1;
+        segment.bytes -= bytes;
+        if segment.first == id {
+            segment.first = next;
+        }
+        if segment.last == id {
+            segment.last = prev;
+        }
+
+        if segment.count == 0 {
+            self.segments.slab.remove(slot);
+        } else if segment.count <= FEW_NAMES {
+            self.merge_segment(slot);
+        }
+    }
+
+    /// Moves a segment's nodes to a neighbour that has room, so that deletes do not leave many tiny segments.
+    fn merge_segment(&mut self, slot: u32) {
+        let Segment { first, last, count, bytes, .. } = *self.segments.slab.get(slot);
+        let head = self.extension(self.record(first).parent).expect("a parent has an extension").first_child;
+        let before = self.record(first).prev;
+        let after = self.record(last).next;
+        let with_room = |id| self.segment_of(id).filter(|slot| self.segments.slab.get(*slot).has_room(count, bytes));
+
+        // No segment spans the end of the ring.
+        let target = if first != head
+            && let Some(target) = with_room(before)
+        {
+            self.change_segment(target).last = last;
+            target
+        } else if after != head
+            && let Some(target) = with_room(after)
+        {
+            self.change_segment(target).first = first;
+            target
+        } else {
+            return;
+        };
+
+        let merged = self.segments.slab.get_mut(target);
+        merged.count += count;
+        merged.bytes += bytes;
+        self.segments.slab.remove(slot);
+
+        let mut id = first;
+        for _ in 0..count {
+            self.set_segment(id, target);
+            id = self.record(id).next;
+        }
+    }
+
+    fn change_segment(&mut self, slot: u32) -> &mut Segment {
+        let segment = self.segments.discard_encoding(slot);
+        segment.generation = self.generation;
+        segment
+    }
+
+    fn segment_of(&self, id: NodeId) -> Option<u32> {
+        self.record(id).segment(self.extension(id))
+    }
+
+    /// Views need no copy of the old value, because they check the segment's generation.
+    fn set_segment(&mut self, id: NodeId, slot: u32) {
+        let node = self.nodes.get_mut(id.0);
+        match node.link.extension() {
+            Some(extension) => self.extensions.get_mut(extension).link = Link::to_segment(slot),
+            None => node.link = Link::to_segment(slot),
+        }
+    }
+}
