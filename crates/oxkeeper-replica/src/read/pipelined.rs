@@ -1,7 +1,7 @@
 //! Reads that arrive while their connection has a write or sync in flight. The core serves them during apply, so that the
 //! connection's later writes need not wait. `clients::reads` decides when.
 
-use super::{ITEM_WORK, ReadContext, ReadDone, ReadRequest, SlicedRead, write_refusal};
+use super::{ReadContext, ReadDone, ReadRequest, SlicedRead, write_refusal};
 use crate::input::Submitted;
 use crate::keeper::KeeperRead;
 use crate::namespaces::Namespaces;
@@ -9,6 +9,7 @@ use crate::options::Options;
 use crate::state::{Caller, State, WatchAccess};
 use crate::watch::{WatchKind, WatchTable};
 use oxkeeper_proto::jute::Reader;
+use oxkeeper_proto::splice::Splices;
 use oxkeeper_tree::ViewId;
 use oxkeeper_types::{ConnId, ErrorCode, OpCode, Zxid};
 use std::cell::Cell;
@@ -35,12 +36,23 @@ pub enum Response {
     Complete {
         done: ReadDone,
         frame: Vec<u8>,
+        splices: Splices,
     },
     /// The I/O layer preserves the view, runs the slices, and withholds the connection's later output meanwhile.
     Sliced {
         read: Box<SlicedRead>,
         view: ViewId,
     },
+}
+
+impl Response {
+    /// Its size so far.
+    pub fn bytes(&self) -> usize {
+        match self {
+            Response::Complete { frame, splices, .. } => frame.len() + splices.bytes(),
+            Response::Sliced { read, .. } => read.bytes(),
+        }
+    }
 }
 
 #[derive(Debug)]
@@ -92,7 +104,7 @@ impl PipelinedRead {
         read(ReadContext { options, caller, watches, reads, work_max: self.work_max })
     }
 
-    /// The work that the read would take on the current tree. `None` if it is large and only slices could tell.
+    /// Roughly the size of its response on the current tree. `None` if it is large and only slices could tell.
     pub fn estimate(&self, state: &State, options: &Options) -> Option<usize> {
         let ReadRequest { op, body, .. } = self.request();
         let node = || state.tree.current_view().node(&Reader::unbounded(body).required_string().ok()?);
@@ -106,11 +118,11 @@ impl PipelinedRead {
                 let view = state.tree.current_view();
                 let Some(mut children) = node().map(|node| node.children()) else { return Some(0) };
                 let count = children.remaining();
-                Some(view.next(&mut children).map_or(0, |first| count * (ITEM_WORK + first.name().len())))
+                Some(view.next(&mut children).map_or(0, |first| count * (size_of::<i32>() + first.name().len())))
             }
             _ => {
                 let trial = self.try_serve(state, options, &NotedWatch::default(), &mut Namespaces::default());
-                trial.map(|(_, work)| work)
+                trial.map(|(response, _)| response.bytes())
             }
         }
     }
@@ -124,13 +136,14 @@ impl PipelinedRead {
         reads: &mut Namespaces,
     ) -> Option<(Response, usize)> {
         let mut frame = Vec::with_capacity(FRAME_BYTES_TYPICAL);
+        let mut splices = Splices::default();
         let (done, work) = self.with_context(options, watches, reads, |context| match self.keeper {
-            Some(keeper) => keeper.serve(state, context, self.request(), &mut frame),
-            None => state.read_within(context, self.request(), &mut frame),
+            Some(keeper) => keeper.serve_shared(state, context, self.request(), &mut frame, Some(&mut splices)),
+            None => state.read_shared(context, self.request(), &mut frame, Some(&mut splices)),
         })?;
 
         let work = work.max(frame.len());
-        Some((Response::Complete { done, frame }, work))
+        Some((Response::Complete { done, frame, splices }, work))
     }
 
     /// Serves the read from the current tree, and also returns its work. That of a sliced read exceeds any limit, because the
@@ -178,7 +191,7 @@ impl ServedRead {
         if let Some(code) = status {
             let mut frame = Vec::new();
             let done = write_refusal(request, self.zxid, code.into(), &mut frame);
-            self.response = Response::Complete { done, frame };
+            self.response = Response::Complete { done, frame, splices: Splices::default() };
         }
     }
 }

@@ -248,7 +248,7 @@ impl Connection {
             return Turn::Open;
         }
         let mut out = std::mem::take(&mut scratch.write);
-        let drained = self.link.outbox.drain(&mut out);
+        let drained = self.link.outbox.drain_spliced(&mut out, &mut self.sender.splices);
         (self.work, self.interrupted) = (0, false);
         let done = self
             .absorb(port, drained)

@@ -56,7 +56,7 @@ pub fn answer(link: &ConnectionHandle, port: &ClientPort, out: &mut Vec<u8>) -> 
         if link.outbox.is_urgent() {
             return false;
         }
-        let drained = link.outbox.drain(out);
+        let drained = link.outbox.drain_spliced(out, &mut sender.splices);
         sender.account(port, port.metrics.of_core(), &link.figures, (drained.frames, drained.replies));
         sender.send_borrowed(out) && !sender.has_late_response
     });

@@ -9,10 +9,11 @@ use crate::client::port::ClientPort;
 use crate::observability::metrics::bump;
 use crate::shared::connection::handle::{ConnectionHandle, Notice};
 use crate::shared::server_state::LockedWatches;
-use crate::shared::state::Waiting;
+use crate::shared::state::{Waiting, WaitingReads};
 use crate::shared::views::ViewGuard;
 use oxkeeper_machine::sync::Arc;
 use oxkeeper_machine::sync::atomic::Ordering::Relaxed;
+use oxkeeper_proto::splice::Splices;
 use oxkeeper_replica::namespaces::Namespaces;
 use oxkeeper_replica::output::Delivery;
 use oxkeeper_replica::read::Slice;
@@ -96,7 +97,7 @@ impl Outboxes {
         let frame = &out.frames[delivery.range.clone()];
         match self.backlogs.get_mut(&conn) {
             Some(backlog) => backlog.outputs.push_back(Output::Frame { bytes: frame.to_vec(), is_reply }),
-            None => fill(&self.port, link, dirty, |waiting| append_frame(link, waiting, frame, is_reply)),
+            None => fill(&self.port, link, dirty, |waiting, _| append_frame(link, waiting, frame, is_reply)),
         }
     }
 
@@ -115,7 +116,7 @@ impl Outboxes {
             backlog.outputs.push_back(Output::Read(Box::new(served)));
         } else {
             self.metrics.record(&self.port, link, &served);
-            fill(&self.port, link, dirty, |waiting| append_read(link, waiting, served));
+            fill(&self.port, link, dirty, |waiting, reads| append_read(link, waiting, reads, served));
         }
     }
 
@@ -136,13 +137,20 @@ impl Outboxes {
         let serving = &self.port.serving;
         let watches = &LockedWatches(&serving.watches);
         let slice = served.read.with_context(&serving.options, watches, namespaces, |context| {
-            read.advance(&serving.handover.read(), context)
+            read.advance_shared(&serving.handover.read(), context)
         });
 
         match slice {
             Slice::More => {}
             Slice::Done(done, chunks) => {
-                served.response = Response::Complete { done, frame: chunks.concat() };
+                let mut frame = Vec::with_capacity(chunks.iter().map(Vec::len).sum());
+                let mut splices = Splices::default();
+                for (chunk, shared) in chunks.into_iter().zip(read.take_splices()) {
+                    splices.append(frame.len(), shared);
+                    frame.extend(chunk);
+                }
+
+                served.response = Response::Complete { done, frame, splices };
                 backlog.views.pop_front();
                 self.flush(link, &mut backlog, dirty);
             }
@@ -173,11 +181,11 @@ impl Outboxes {
             }
         }
 
-        fill(&self.port, link, dirty, |waiting| {
+        fill(&self.port, link, dirty, |waiting, reads| {
             for output in backlog.outputs.drain(..count) {
                 match output {
                     Output::Frame { bytes, is_reply } => append_frame(link, waiting, &bytes, is_reply),
-                    Output::Read(served) => append_read(link, waiting, *served),
+                    Output::Read(served) => append_read(link, waiting, reads, *served),
                 }
             }
         });
@@ -187,20 +195,22 @@ impl Outboxes {
 /// Runs `append` under the outbox's lock, and enforces the limits on its size. Responses to reads count only against the
 /// memory limit, because a node may have grown since they were admitted, through no fault of the client.
 #[inline]
-fn fill(port: &ClientPort, link: &ConnectionHandle, dirty: &mut Dirty, append: impl FnOnce(&mut Waiting<Notice>)) {
+fn fill(
+    port: &ClientPort,
+    link: &ConnectionHandle,
+    dirty: &mut Dirty,
+    append: impl FnOnce(&mut Waiting<Notice>, &mut WaitingReads),
+) {
     let mut overflows = false;
     let mut has_grown = false;
 
-    let was_empty = link.outbox.put(|waiting| {
+    let was_empty = link.outbox.put_with_reads(|waiting, reads| {
         if waiting.overflowed {
             return;
         }
-        if waiting.frames == 0 {
-            link.outbox_read_bytes.store(0, Relaxed);
-        }
 
-        append(waiting);
-        overflows = waiting.bytes.len() > OUTBOX_BYTES_MAX + link.outbox_read_bytes.load(Relaxed);
+        append(waiting, reads);
+        overflows = waiting.bytes.len() > OUTBOX_BYTES_MAX + reads.bytes;
         if overflows {
             waiting.overflowed = true;
             waiting.bytes = Vec::new();
@@ -231,11 +241,14 @@ fn append_frame(link: &ConnectionHandle, waiting: &mut Waiting<Notice>, frame: &
     }
 }
 
-fn append_read(link: &ConnectionHandle, waiting: &mut Waiting<Notice>, served: ServedRead) {
-    let Response::Complete { frame, .. } = served.response else { unreachable!("a sliced read stays in its backlog") };
-    link.outbox_read_bytes.fetch_add(frame.len(), Relaxed);
+fn append_read(link: &ConnectionHandle, waiting: &mut Waiting<Notice>, reads: &mut WaitingReads, served: ServedRead) {
+    let Response::Complete { frame, splices, .. } = served.response else {
+        unreachable!("a sliced read stays in its backlog")
+    };
     link.figures.last_zxid.store(served.zxid.0, Relaxed);
 
+    reads.bytes += frame.len();
+    reads.splices.append(waiting.bytes.len(), splices);
     waiting.bytes.extend_from_slice(&frame);
     waiting.frames += 1;
     waiting.replies += 1;

@@ -39,14 +39,15 @@ impl ReadMetrics {
     }
 
     pub fn record(&mut self, port: &ClientPort, link: &ConnectionHandle, served: &ServedRead) {
-        let Response::Complete { done, frame } = &served.response else { return };
+        let Response::Complete { done, .. } = &served.response else { return };
         let Submitted { session, xid, op, ref body, .. } = served.read.submitted;
+        let bytes = served.response.bytes();
         let arrived = served.read.arrived.min(self.began);
         let total = self.ended - arrived;
         log_refused_read(session, op, *done);
 
         let metrics = port.metrics.of_core();
-        metrics.responded(frame.len());
+        metrics.responded(bytes);
         metrics.requests.duration.of(op).add(total, 1);
         if port.serving.role() != Mode::Standalone {
             metrics.requests.read_wait_ms.add(millis_between(arrived, self.began));
@@ -54,7 +55,7 @@ impl ReadMetrics {
         }
 
         if op != OpCode::Ping
-            && let Some(weight) = self.sampler.weigh(Sampler::cost(frame.len()))
+            && let Some(weight) = self.sampler.weigh(Sampler::cost(bytes))
             && let Some(client) = lock(&link.client).clone()
         {
             port.metrics.traffic.add(Sample {
@@ -63,7 +64,7 @@ impl ReadMetrics {
                 path: sample_path(path_of(op, body).unwrap_or_default()),
                 is_write: false,
                 weight,
-                bytes: body.len() + frame.len(),
+                bytes: body.len() + bytes,
                 micros: self.micros_each,
             });
         }

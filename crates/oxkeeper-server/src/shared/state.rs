@@ -7,6 +7,7 @@
 //! substitute loom's.
 
 use super::primitives::{AtomicBool, Mutex, MutexGuard, Ordering, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use oxkeeper_proto::splice::Splices;
 
 /// The state that readers share and the core changes.
 #[derive(Debug)]
@@ -21,7 +22,7 @@ pub struct Lent<T>(Mutex<Option<T>>);
 /// A connection's queued output. The core fills it, and the connection's I/O thread drains it.
 #[derive(Debug)]
 pub struct Outbox<N> {
-    waiting: Mutex<Waiting<N>>,
+    waiting: Mutex<(Waiting<N>, WaitingReads)>,
     /// Whether `waiting` is non-empty, so that reads can skip the lock. Written only under the lock.
     any: AtomicBool,
 }
@@ -38,6 +39,14 @@ pub struct Waiting<N> {
     pub notices: Vec<N>,
     /// The size limit was exceeded: the bytes were dropped and the connection must be closed.
     pub overflowed: bool,
+}
+
+/// What an outbox holds for responses to pipelined reads. [`Waiting`] is released and cannot grow.
+#[derive(Debug, Default)]
+pub(crate) struct WaitingReads {
+    /// Their share of [`Waiting::bytes`].
+    pub bytes: usize,
+    pub splices: Splices,
 }
 
 impl<N> Default for Waiting<N> {
@@ -120,15 +129,19 @@ impl<T> Lent<T> {
 
 impl<N> Default for Outbox<N> {
     fn default() -> Outbox<N> {
-        Outbox { waiting: Mutex::new(Waiting::default()), any: AtomicBool::new(false) }
+        Outbox { waiting: Mutex::new(Default::default()), any: AtomicBool::new(false) }
     }
 }
 
 impl<N> Outbox<N> {
     /// Adds output. Returns true if the outbox was empty, in which case the caller must notify the I/O thread.
     pub fn put(&self, fill: impl FnOnce(&mut Waiting<N>)) -> bool {
-        let mut waiting = self.lock();
-        fill(&mut waiting);
+        self.put_with_reads(|waiting, _| fill(waiting))
+    }
+
+    pub(crate) fn put_with_reads(&self, fill: impl FnOnce(&mut Waiting<N>, &mut WaitingReads)) -> bool {
+        let (waiting, reads) = &mut *self.lock();
+        fill(waiting, reads);
         // Relaxed would suffice for client reads: the read lock orders them after stores made under the write lock.
         // After a store outside that lock (a refused handshake, a command's output) the I/O thread is notified.
         let was_empty = !self.any.load(Ordering::Relaxed);
@@ -136,12 +149,20 @@ impl<N> Outbox<N> {
         was_empty
     }
 
-    /// Appends the bytes to `out` and returns the remaining content.
+    /// Appends the bytes to `out` and returns the remaining content. They are complete unless a pipelined read is in flight.
     pub fn drain(&self, out: &mut Vec<u8>) -> Drained<N> {
+        self.drain_spliced(out, &mut Splices::default())
+    }
+
+    /// Like [`Outbox::drain`], and adds the shared buffers to the `splices` of `out`.
+    pub(crate) fn drain_spliced(&self, out: &mut Vec<u8>, splices: &mut Splices) -> Drained<N> {
         if !self.any.load(Ordering::Acquire) {
             return Drained { frames: 0, replies: 0, notices: Vec::new(), overflowed: false };
         }
-        let mut waiting = self.lock();
+        let (waiting, reads) = &mut *self.lock();
+        if reads.bytes > 0 && !waiting.overflowed {
+            splices.append(out.len(), std::mem::take(reads).splices);
+        }
         self.any.store(false, Ordering::Relaxed);
         if out.is_empty() && waiting.bytes.len() > out.capacity().max(KEPT_BYTES_MAX) {
             std::mem::swap(out, &mut waiting.bytes);
@@ -162,22 +183,22 @@ impl<N> Outbox<N> {
     }
 
     pub(crate) fn inspect(&self, look: impl FnOnce(&Waiting<N>)) {
-        look(&self.lock());
+        look(&self.lock().0);
     }
 
     pub(crate) fn has_overflowed(&self) -> bool {
-        self.lock().overflowed
+        self.lock().0.overflowed
     }
 
     /// Whether the outbox holds a notice or has overflowed, which cannot wait until the socket is writable.
     pub fn is_urgent(&self) -> bool {
         self.any.load(Ordering::Acquire) && {
-            let waiting = self.lock();
+            let (waiting, _) = &*self.lock();
             waiting.overflowed || !waiting.notices.is_empty()
         }
     }
 
-    fn lock(&self) -> MutexGuard<'_, Waiting<N>> {
+    fn lock(&self) -> MutexGuard<'_, (Waiting<N>, WaitingReads)> {
         self.waiting.lock().unwrap_or_else(|poisoned| poisoned.into_inner())
     }
 }

@@ -4,9 +4,7 @@ use super::sender::Sender;
 use crate::observability::traffic::Client;
 use crate::shared::memory::Buffered;
 use crate::shared::state::{Lent, Outbox};
-use oxkeeper_machine::sync::atomic::{
-    AtomicBool, AtomicI32, AtomicI64, AtomicU32, AtomicU64, AtomicUsize, Ordering::Relaxed,
-};
+use oxkeeper_machine::sync::atomic::{AtomicBool, AtomicI32, AtomicI64, AtomicU32, AtomicU64, Ordering::Relaxed};
 use oxkeeper_machine::sync::{Arc, Mutex};
 use oxkeeper_replica::CloseReason;
 use oxkeeper_replica::lease_io::UNLIMITED;
@@ -40,8 +38,6 @@ pub struct ConnectionHandle {
     pub(crate) buffered: Buffered,
     /// The end of its own session lease, on the monotonic clock.
     pub(crate) lease_end: AtomicI64,
-    /// How much of the outbox consists of responses to reads. Used under its lock.
-    pub(crate) outbox_read_bytes: AtomicUsize,
     pub outbox: Outbox<Notice>,
     pub sender: Lent<Sender>,
     pub figures: ConnectionStats,
@@ -58,7 +54,6 @@ impl ConnectionHandle {
             client: Mutex::default(),
             buffered: Buffered::default(),
             lease_end: AtomicI64::new(UNLIMITED.0),
-            outbox_read_bytes: AtomicUsize::new(0),
             outbox: Outbox::default(),
             sender: Lent::default(),
             figures: ConnectionStats::new(now),
