@@ -76,6 +76,9 @@ const UNIT_TESTED: &[(&str, &[&str])] = &[
         &[
             "answered-behind-silence",
             "client-ahead-welcome",
+            "deferred-read-survives-truncation",
+            "deferred-read-without-watch",
+            "deferred-sync-ahead-of-read",
             "failover-hides-membership",
             "failover-without-barrier",
             "held-request-not-touched",
@@ -86,7 +89,9 @@ const UNIT_TESTED: &[(&str, &[&str])] = &[
             "old-connection-read-on",
             "session-ids-again",
             "snapshot-named-for-commits",
+            "sync-overtakes-read",
             "transfer-holds-strangers",
+            "write-overtakes-unserved-read",
         ],
     ),
     (

@@ -64,7 +64,7 @@ pub const MUTANTS: &[Mutant] = &[
         name: "answered-behind-silence",
         what: "responses continue after one was withheld because the session moved",
         like: "seed 122338",
-        edits: &[("replica/src/output.rs", "self.controls.iter().any(withholds)", "false")],
+        edits: &[("replica/src/output.rs", "self.withholds(conn)", "false")],
     },
     Mutant {
         name: "moved-session-obeyed",

@@ -1,5 +1,7 @@
 //! [`Clients`] alone: a follower without Zab, a log or a leader.
 
+mod reads;
+
 use super::*;
 use crate::output::{Effects, PeerOutput};
 use crate::pipeline::flight::{Flight, MOVE_XID, Proposed};
