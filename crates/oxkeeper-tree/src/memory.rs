@@ -1,7 +1,8 @@
 //! Estimates the memory that the tree takes, in constant time and including the allocator's rounding.
 
-use crate::content::{Content, Modified};
+use crate::content::{Content, Modified, SHARED_BYTES_MIN};
 use crate::node::{Extension, Record};
+use crate::segment::Segment;
 use crate::slab::Slab;
 use crate::tree::Tree;
 use oxkeeper_types::Acl;
@@ -14,6 +15,8 @@ const NODE_BYTES: usize = (SLOT_BYTES + PRE_IMAGE_BYTES) / 2;
 pub(crate) const PRE_IMAGE_BYTES: usize = 112;
 /// The session table's entry, and those of the expiry buckets.
 const SESSION_BYTES: usize = 128;
+/// The pointer to a shared buffer, and the block with its reference counts.
+const SHARING_BYTES: usize = 64;
 
 /// The memory of a tree, in bytes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -25,6 +28,8 @@ pub struct Memory {
     pub vacant: u64,
     /// The old states of nodes that have changed since a snapshot in progress began.
     pub saved: u64,
+    /// Encoded listings, which [`Tree::trim_listings`] bounds.
+    pub listings: u64,
 }
 
 impl Memory {
@@ -41,7 +46,11 @@ fn block_bytes(bytes: usize) -> usize {
 
 /// Always includes [`Modified`], so that rewriting a node with as many bytes changes nothing.
 pub(crate) fn content_bytes(content: &Content) -> usize {
-    block_bytes(content.name().len() + size_of::<Modified>() + content.data_len())
+    let head = content.name().len() + size_of::<Modified>();
+    match content.data_len() {
+        data @ ..SHARED_BYTES_MIN => block_bytes(head + data),
+        data => block_bytes(head) + SHARING_BYTES + block_bytes(data),
+    }
 }
 
 pub(crate) fn acl_bytes(acl: &[Acl]) -> usize {
@@ -57,10 +66,12 @@ impl Tree {
         let slots = nodes * NODE_BYTES + extensions * extension_bytes + self.sessions.len() * SESSION_BYTES;
         let vacant = (self.nodes.slots() as usize - nodes) * SLOT_BYTES
             + (self.extensions.slots() as usize - extensions) * extension_bytes;
+        let segments = self.segments.slab.len() * Slab::<Segment>::SLOT_BYTES;
         Memory {
-            live: (slots + self.content_bytes + self.acls.bytes()) as u64,
+            live: (slots + segments + self.content_bytes + self.acls.bytes()) as u64,
             vacant: vacant as u64,
             saved: self.images.iter().map(|image| image.saved_bytes as u64).sum(),
+            listings: self.segments.cached_bytes() as u64,
         }
     }
 
@@ -97,7 +108,7 @@ mod tests {
 
         let image = tree.freeze();
         apply(&mut tree, Txn::SetData { op: OpCode::SetData, path: path.clone(), data, version: 1 });
-        assert_eq!(tree.memory(), Memory { saved: (40 << 10) + PRE_IMAGE_BYTES as u64, ..full });
+        assert_eq!(tree.memory(), Memory { saved: ((32 << 10) + 32 + SHARING_BYTES + PRE_IMAGE_BYTES) as u64, ..full });
         tree.thaw(image);
         apply(&mut tree, Txn::Delete { op: OpCode::Delete, path });
         assert_eq!(tree.memory(), Memory { vacant: SLOT_BYTES as u64, ..empty });

@@ -12,6 +12,7 @@ mod members;
 mod observers;
 mod operator;
 mod oracle;
+mod pipelining;
 mod replica;
 mod scratch;
 mod server;
@@ -49,6 +50,7 @@ fn all() -> impl Iterator<Item = &'static Mutant> {
         .chain(operator::MUTANTS)
         .chain(admission::MUTANTS)
         .chain(oracle::MUTANTS)
+        .chain(pipelining::MUTANTS)
 }
 
 /// Mutants that the simulator does not run or finds too rarely, by the arguments of `cargo test` that must find each.
@@ -74,6 +76,9 @@ const UNIT_TESTED: &[(&str, &[&str])] = &[
         &[
             "answered-behind-silence",
             "client-ahead-welcome",
+            "deferred-read-survives-truncation",
+            "deferred-read-without-watch",
+            "deferred-sync-ahead-of-read",
             "failover-hides-membership",
             "failover-without-barrier",
             "held-request-not-touched",
@@ -84,7 +89,9 @@ const UNIT_TESTED: &[(&str, &[&str])] = &[
             "old-connection-read-on",
             "session-ids-again",
             "snapshot-named-for-commits",
+            "sync-overtakes-read",
             "transfer-holds-strangers",
+            "write-overtakes-unserved-read",
         ],
     ),
     (

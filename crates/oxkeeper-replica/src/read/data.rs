@@ -32,14 +32,13 @@ impl<W: WatchAccess> Reading<'_, W> {
         if request.watch {
             self.register(&request.path, WatchKind::Data)?;
         }
-        w.buffer(node.data());
+        self.write_data(node.data(), node.shared_data(), w);
         w.stat(&node.stat());
         self.count(&request.path, node.data().map_or(0, <[u8]>::len));
         Ok(())
     }
 
     pub(crate) fn register(&self, path: &str, kind: WatchKind) -> Result<(), ErrorCode> {
-        let conn = self.caller.conn;
-        self.watches.with(|table| table.admit(conn, path).map(|()| _ = table.add(conn, path, kind)))
+        self.watches.register(self.caller.conn, path, kind)
     }
 }

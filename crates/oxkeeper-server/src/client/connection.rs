@@ -60,6 +60,8 @@ pub struct Connection {
     pub(super) query: Option<PendingQuery>,
     /// The round of the core that the next read waits for, because earlier commits are not applied yet.
     pub(super) waits_for: Option<u64>,
+    /// How many writes and syncs it has submitted.
+    pub(super) submitted_count: u64,
     /// Input that has not been processed yet.
     pending: Vec<u8>,
     /// Whether TLS detection and the handshake are complete, so that any client certificate is known.
@@ -108,17 +110,20 @@ impl Connection {
         let is_settled = socket.protection() != Protection::Unsettled;
         let local_port = port.options.secure_client_address.and_then(|_| Some(socket.local_addr().ok()?.port()));
         let link = Arc::new(ConnectionHandle { local_port, ..ConnectionHandle::new(id, thread, peer, now.wall) });
+        let sender = Sender::new(socket);
+        link.buffered.socket.get_or_init(|| Arc::downgrade(&sender.socket));
         lock(&port.links).insert(id, link.clone());
         port.core.memory.connections.fetch_add(1, Relaxed);
         Ok(Connection {
             link,
-            sender: Sender::new(socket),
+            sender,
             sender_is_lent: false,
             protocol: Protocol::new(peer.ip(), port.options.frame_bytes_max, now.monotonic)
                 .with_sasl(port.sasl.is_some()),
             sasl: Exchange::NotStarted,
             query: None,
             waits_for: None,
+            submitted_count: 0,
             pending: Vec::new(),
             is_settled,
             readable: false,
@@ -176,11 +181,13 @@ impl Connection {
     pub(crate) fn run_turn(&mut self, port: &ClientPort, scratch: &mut Buffers) -> Turn {
         self.take_sender_back();
         let unsent_bytes = self.sender.waiting();
+        let input_bytes = self.pending.len();
         let turn = match self.process(port, scratch) {
             Turn::Open if self.sender.can_send_more() => Turn::Again,
             turn => turn,
         };
         self.touch_if_active(port, scratch, unsent_bytes);
+        self.note_progress(port, self.pending.len() != input_bytes);
         scratch.have_grown |= self.count_buffers(port, self.pending.capacity() + self.pacing.ahead_bytes());
         if turn == Turn::Open && self.waits_for_core_only() {
             self.link.sender.lend(self.sender.lend());
@@ -235,18 +242,19 @@ impl Connection {
                 Turn::Again
             });
         }
-        if self.has_too_much_output(port) && !self.link.outbox.is_urgent() {
+        // Responses are collected even for a client that does not read, so that its requests leave the server's window.
+        let takes_input = !self.has_too_much_output(port);
+        if !takes_input && self.sender.order.outstanding() == 0 && !self.link.outbox.is_urgent() {
             return Turn::Open;
         }
         let mut out = std::mem::take(&mut scratch.write);
-        let drained = self.link.outbox.drain(&mut out);
+        let drained = self.link.outbox.drain_spliced(&mut out, &mut self.sender.splices);
         (self.work, self.interrupted) = (0, false);
         let done = self
             .absorb(port, drained)
             .and_then(|()| self.check_handshake())
             .and_then(|()| self.check_keeper_support(port))
-            .and_then(|()| self.take_pending(port, scratch, &mut out))
-            .and_then(|()| self.read_and_take(port, scratch, &mut out))
+            .and_then(|()| if takes_input { self.take_input(port, scratch, &mut out) } else { Ok(()) })
             .and_then(|()| self.count_large_input(port, self.pending.len()));
         if let Err(end) = done {
             self.finish(port, end);
@@ -254,6 +262,7 @@ impl Connection {
         // A client that is disconnected for not reading gets no more output.
         if self.is_closing() && self.link.outbox.has_overflowed() {
             out.clear();
+            self.sender.splices.truncate(0);
         }
         let sent = self.sender.send(&mut out);
         out.clear();
@@ -262,6 +271,7 @@ impl Connection {
         match sent {
             Err(error) => self.on_write_error(&error),
             Ok(()) if self.is_over() => Turn::Closed,
+            Ok(()) if !takes_input => Turn::Open,
             Ok(()) if self.stalled_since.is_some() && !self.sender.can_send_more() => Turn::Stalled,
             Ok(()) if self.interrupted || self.is_reading_in_slices() || self.readable && self.may_read(port) => {
                 Turn::Again
@@ -299,7 +309,8 @@ impl Connection {
 
     /// Each turn processes at least one request, whatever the limit.
     pub(super) fn is_turn_over(&self, port: &ClientPort, out: &[u8]) -> bool {
-        self.work > 0 && self.work + out.len() >= port.turn_work_max || self.is_reading_in_slices()
+        self.work > 0 && self.work + out.len() + self.sender.splices.bytes() >= port.turn_work_max
+            || self.is_reading_in_slices()
     }
 
     fn on_write_error(&self, error: &io::Error) -> Turn {
@@ -373,6 +384,11 @@ impl Connection {
         }
         lock(&port.serving.watches).set_auth(self.link.conn, self.protocol.ids().clone());
         port.serving.identify(&port.core.incidents, &self.link, self.protocol.session(), self.protocol.ids());
+    }
+
+    fn take_input(&mut self, port: &ClientPort, scratch: &mut Buffers, out: &mut Vec<u8>) -> Result<(), End> {
+        self.take_pending(port, scratch, out)?;
+        self.read_and_take(port, scratch, out)
     }
 
     /// Processes input that was buffered earlier.
@@ -485,20 +501,18 @@ impl Connection {
 
     pub(super) fn submitted(&mut self, port: &ClientPort, request: InCore, bytes: usize) {
         self.sender.order.submitted_with_size(request, bytes);
-        port.outstanding.fetch_add(1, Relaxed);
+        port.outstanding.fetch_add(usize::from(!request.is_read()), Relaxed);
         port.core.memory.in_flight.fetch_add(bytes, Relaxed);
         self.link.figures.outstanding.store(self.sender.order.outstanding() as u32, Relaxed);
     }
 
     /// Removes the requests in flight from the server-wide counters, since they will get no response.
     fn release_in_flight(&mut self, port: &ClientPort) {
-        let mut abandoned = 0;
+        port.outstanding.fetch_sub(self.sender.order.writes(), Relaxed);
         port.core.memory.in_flight.fetch_sub(self.sender.order.bytes(), Relaxed);
         for request in self.sender.order.abandon() {
-            abandoned += 1;
             port.large_bytes.fetch_sub(request.large_bytes as usize, Relaxed);
         }
-        port.outstanding.fetch_sub(abandoned, Relaxed);
     }
 
     /// Closes the socket and unregisters the connection everywhere.
@@ -526,14 +540,15 @@ impl Connection {
         if let Err(error) = registry.deregister(&*self.sender.socket) {
             tracing::debug!("deregistering /{}: {error}", socket_text(self.link.peer));
         }
-        lock(&port.links).remove(&self.link.conn);
+        // In this order, so that an eviction does not blame other connections for these buffers.
         self.release_buffers(port);
+        lock(&port.links).remove(&self.link.conn);
         lock(&port.admission).left(self.link.peer.ip());
         if self.has_session() && !port.close_watches(self.link.conn) {
             scratch.unwatching.push_back(self.link.conn);
         }
         if self.known_to_core {
-            scratch.submitted.push(CoreEvent::Input(Input::Disconnected { conn: self.link.conn }));
+            scratch.submitted.push(CoreEvent::Input(Input::Disconnected { conn: self.link.conn }).into());
         }
     }
 }
