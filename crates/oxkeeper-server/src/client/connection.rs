@@ -109,7 +109,7 @@ impl Connection {
         let local_port = port.options.secure_client_address.and_then(|_| Some(socket.local_addr().ok()?.port()));
         let link = Arc::new(ConnectionHandle { local_port, ..ConnectionHandle::new(id, thread, peer, now.wall) });
         let sender = Sender::new(socket);
-        link.buffered.socket.get_or_init(|| Arc::downgrade(&sender.socket));
+        *lock(&link.buffered.socket) = Arc::downgrade(&sender.socket);
         lock(&port.links).insert(id, link.clone());
         port.core.memory.connections.fetch_add(1, Relaxed);
         Ok(Connection {

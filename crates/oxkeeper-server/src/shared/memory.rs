@@ -1,9 +1,10 @@
 //! Divides the memory limit among its uses, and counts them. `docs/guide/disk-space.md` lists the shares.
 
 use super::held_buffers::HeldBuffers;
+use crate::util::lock::lock;
 use oxkeeper_machine::net::TcpStream;
 use oxkeeper_machine::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering::Relaxed};
-use oxkeeper_machine::sync::{Arc, Weak};
+use oxkeeper_machine::sync::{Arc, Mutex, Weak};
 use oxkeeper_tree::Memory;
 use std::sync::OnceLock;
 use std::time::Duration;
@@ -215,7 +216,7 @@ pub(crate) struct Buffered {
     /// When the client last made progress, in microseconds.
     pub progress_at: AtomicU64,
     pub has_unsent: AtomicBool,
-    pub socket: OnceLock<Weak<TcpStream>>,
+    pub socket: Mutex<Weak<TcpStream>>,
     pub is_evicted: AtomicBool,
 }
 
@@ -232,7 +233,7 @@ impl Buffered {
         }
 
         // A socket becomes writable only once much of its buffer is free, and its thread may be late, so ask the kernel.
-        let socket = self.socket.get().filter(|_| self.has_unsent.load(Relaxed)).and_then(Weak::upgrade);
+        let socket = lock(&self.socket).upgrade().filter(|_| self.has_unsent.load(Relaxed));
         !socket.is_some_and(|socket| socket.is_draining(Duration::from_micros(STUCK_MICROS)))
     }
 
