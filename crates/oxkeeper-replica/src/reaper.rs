@@ -32,7 +32,7 @@ impl Reaper {
     }
 
     pub fn next_deadline(&self) -> Millis {
-        if self.candidates.is_empty() { self.next_check } else { self.next_delete.min(self.next_check) }
+        if self.candidates.is_empty() { self.next_check.max(self.next_delete) } else { self.next_delete }
     }
 
     /// The paths to delete now. `wall` is compared with ctime and mtime.
@@ -54,5 +54,25 @@ impl Reaper {
         }
         self.reaped += due.len() as u64;
         due
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use oxkeeper_tree::TreeOptions;
+
+    #[test]
+    fn a_backlog_that_outlasts_the_interval_takes_one_wake_up_per_delete() {
+        let options = Options { container_check_interval: Millis(20), ..Options::default() };
+        let tree = Tree::new(TreeOptions::default());
+        let mut reaper = Reaper::new(&options, Millis(0));
+        reaper.candidates.extend((0..100).map(|n| format!("/{n}")));
+
+        for _ in 0..100 {
+            let now = reaper.next_deadline();
+            assert_eq!(reaper.due(&tree, &options, now, now).len(), 1);
+            assert!(reaper.next_deadline() > now);
+        }
     }
 }
