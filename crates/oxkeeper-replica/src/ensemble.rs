@@ -408,7 +408,7 @@ impl Ensemble {
                 self.drive(cx, service, Input::Packet { link, packet });
             }
             Packet::Revalidate(Revalidate::Answer { session, valid }) if from_leader => {
-                clients.on_revalidated(cx, session, valid, &service.flight);
+                clients.on_revalidated(cx, session, valid, &mut service.flight);
             }
             Packet::Sync { .. } if from_leader && self.failover.on_sync() => {}
             Packet::Sync { .. } if from_leader => match clients.take_forwarded_sync() {

@@ -18,6 +18,8 @@ pub(super) struct Forwarded {
     syncs: VecDeque<Submitted>,
     /// Oldest first. An entry is `None` once its connection has closed.
     revalidations: BTreeMap<SessionId, VecDeque<Option<Handshake>>>,
+    /// The session of each open connection in `revalidations`.
+    resuming: BTreeMap<ConnId, SessionId>,
 }
 
 /// An accepted connect request that has no response yet.
@@ -68,6 +70,7 @@ impl Forwarded {
 
     pub fn push_revalidation(&mut self, session: SessionId, handshake: Handshake) {
         self.revalidations.entry(session).or_default().push_back(Some(handshake));
+        self.resuming.insert(handshake.conn, session);
     }
 
     /// Removes the session's oldest revalidation, and returns it if its connection is still open.
@@ -77,11 +80,13 @@ impl Forwarded {
         if waiting.is_empty() {
             self.revalidations.remove(&session);
         }
+        self.resuming.remove(&handshake?.conn);
         handshake
     }
 
     pub fn disconnected(&mut self, conn: ConnId) {
-        for waiting in self.revalidations.values_mut().flatten() {
+        let Some(session) = self.resuming.remove(&conn) else { return };
+        for waiting in self.revalidations.get_mut(&session).into_iter().flatten() {
             waiting.take_if(|handshake| handshake.conn == conn);
         }
     }

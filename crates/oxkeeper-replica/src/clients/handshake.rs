@@ -37,7 +37,7 @@ impl Clients {
         cx: &mut Step,
         options: &Options,
         (conn, request): (ConnId, &ConnectRequest),
-        (last, flight): (Zxid, &Flight),
+        (last, flight): (Zxid, &mut Flight),
         upstream: Option<Upstream>,
     ) -> Option<Admission> {
         let read_only = request.read_only;
@@ -95,7 +95,7 @@ impl Clients {
         cx: &mut Step,
         session: SessionId,
         handshake: Handshake,
-        flight: &Flight,
+        flight: &mut Flight,
         upstream: Option<Upstream>,
     ) -> Option<Admission> {
         self.close_responded(self.forwarded.revalidations_of(session, usize::MAX), cx.out);
@@ -132,7 +132,7 @@ impl Clients {
     }
 
     /// The leader's response follows the commit of this connection's move record, if it logs one.
-    pub fn on_revalidated(&mut self, cx: &mut Step, session: SessionId, is_valid: bool, flight: &Flight) {
+    pub fn on_revalidated(&mut self, cx: &mut Step, session: SessionId, is_valid: bool, flight: &mut Flight) {
         match self.forwarded.pop_revalidation(session) {
             Some(handshake) if is_valid => {
                 self.attach(session, handshake, flight.released(), cx.now, cx.out);

@@ -283,7 +283,7 @@ impl Clients {
                 Input::Connect { conn, request } => self.limit_wait(*conn, Millis(request.timeout_ms.into()), now),
                 Input::Disconnected { conn } => {
                     self.held.cancel_handshake(*conn);
-                    self.resumptions.cancel(*conn);
+                    self.cancel_wait(*conn);
                 }
                 _ => {}
             }

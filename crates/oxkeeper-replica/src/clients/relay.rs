@@ -26,7 +26,8 @@ pub(super) enum Sender {
 pub(super) struct Relay {
     /// The leader responds to each kind in order.
     syncs: VecDeque<Sender>,
-    revalidations: VecDeque<Sender>,
+    /// Runs of one sender, with their lengths.
+    revalidations: VecDeque<(Sender, usize)>,
     /// Where each session was last created or revalidated.
     owners: BTreeMap<SessionId, Sender>,
     /// Sessions known only from a pending revalidation. They may be local sessions, which cannot move.
@@ -44,7 +45,10 @@ impl Relay {
             if self.owners.insert(*session, sender).is_none() {
                 self.unconfirmed.insert(*session);
             }
-            self.revalidations.push_back(sender);
+            match self.revalidations.back_mut() {
+                Some((last, count)) if *last == sender => *count += 1,
+                _ => self.revalidations.push_back((sender, 1)),
+            }
         }
         let Packet::Request { request, .. } = packet else { return None };
         match OpCode::from_number(request.op)? {
@@ -98,7 +102,12 @@ impl Relay {
                 if self.unconfirmed.remove(session) && !valid {
                     self.owners.remove(session);
                 }
-                self.revalidations.pop_front()
+
+                let (sender, count) = self.revalidations.pop_front()?;
+                if count > 1 {
+                    self.revalidations.push_front((sender, count - 1));
+                }
+                Some(sender)
             }
             _ => None,
         }
@@ -150,7 +159,7 @@ impl Clients {
 
     /// Whether revalidations of several senders are in flight, so that the leader's count of them does not tell whose they are.
     pub fn relays_mixed_revalidations(&self) -> bool {
-        self.relay.revalidations.iter().any(|sender| Some(sender) != self.relay.revalidations.front())
+        self.relay.revalidations.len() > 1
     }
 
     /// The observer through which the session was last created or resumed, if any.

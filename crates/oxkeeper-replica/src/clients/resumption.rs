@@ -15,6 +15,8 @@ pub(super) struct Resumptions {
     /// Connections that have their handshake response, and are not established yet.
     pub responded: BTreeSet<ConnId>,
     waiting: BTreeMap<SessionId, Wait>,
+    /// The waiting sessions by confirmation round. An entry may outlive its wait.
+    rounds: BTreeSet<(u64, SessionId)>,
 }
 
 /// What a session's new connection waits for, besides the writes that are still forwarded.
@@ -26,14 +28,15 @@ struct Wait {
     round: Option<u64>,
 }
 
-impl Resumptions {
-    /// A closed connection must not be established, nor renew its session, when the hold ends.
-    pub fn cancel(&mut self, conn: ConnId) {
-        self.waiting.retain(|_, wait| wait.handshake.conn != conn);
-    }
-}
-
 impl Clients {
+    /// A closed connection must not be established, nor renew its session, when the hold ends.
+    pub(super) fn cancel_wait(&mut self, conn: ConnId) {
+        let Some(session) = self.sessions.session_of(conn) else { return };
+        if self.resumptions.waiting.get(&session).is_some_and(|wait| wait.handshake.conn == conn) {
+            self.resumptions.waiting.remove(&session);
+        }
+    }
+
     /// Establishes the connection once the session has no write in flight. `last_write` is the last one that is proposed.
     pub(crate) fn establish_in_order(
         &mut self,
@@ -49,6 +52,7 @@ impl Clients {
         }
         self.respond_to_handshake(session, handshake, out);
         self.resumptions.waiting.insert(session, Wait { handshake, last_write, round });
+        self.resumptions.rounds.extend(round.map(|round| (round, session)));
     }
 
     /// The session's transaction `zxid` is applied and visible.
@@ -61,7 +65,8 @@ impl Clients {
 
     /// On the leader: the confirmation rounds through `confirmed` are complete.
     pub(crate) fn on_leadership_confirmed(&mut self, confirmed: u64, now: Now, out: &mut Outputs) {
-        for session in Vec::from_iter(self.resumptions.waiting.keys().copied()) {
+        while let Some(&(_, session)) = self.resumptions.rounds.first().filter(|(round, _)| *round <= confirmed) {
+            self.resumptions.rounds.pop_first();
             let wait = self.resumptions.waiting.get_mut(&session);
             if wait.and_then(|wait| wait.round.take_if(|round| *round <= confirmed)).is_some() {
                 self.end_wait_if_due(session, now, out);
@@ -78,6 +83,7 @@ impl Clients {
 
     /// After a change of leader, every earlier write is applied or lost.
     pub(super) fn end_all_waits(&mut self, now: Now, out: &mut Outputs) {
+        self.resumptions.rounds.clear();
         while let Some(&session) = self.resumptions.waiting.keys().next() {
             self.end_wait(session, now, out);
         }

@@ -62,14 +62,16 @@ impl Follower {
                 cx,
                 &Options::default(),
                 (ConnId(conn), &resume()),
-                (Zxid::ZERO, &Flight::new(Zxid::ZERO)),
+                (Zxid::ZERO, &mut Flight::new(Zxid::ZERO)),
                 UPSTREAM,
             )
         })
     }
 
     fn revalidated(&mut self, is_valid: bool) -> Vec<String> {
-        self.run(|clients, cx| clients.on_revalidated(cx, SESSION, is_valid, &Flight::new(cx.tree.last_processed())))
+        self.run(|clients, cx| {
+            clients.on_revalidated(cx, SESSION, is_valid, &mut Flight::new(cx.tree.last_processed()))
+        })
     }
 
     fn submit(&mut self, conn: u64, xid: i32) -> Vec<String> {
@@ -255,7 +257,7 @@ fn moved_session_loses_its_connection_and_its_write_in_a_suspension() {
 fn own_move_record_does_not_make_a_connection_stale() {
     let mut follower = Follower::new();
     follower.connect(2);
-    follower.run(|clients, cx| clients.on_revalidated(cx, SESSION, true, &Flight::new(Zxid(1))));
+    follower.run(|clients, cx| clients.on_revalidated(cx, SESSION, true, &mut Flight::new(Zxid(1))));
     follower.commit(MOVE_XID.0);
     assert_eq!(follower.suspend(), ["serve Looking"]);
 }

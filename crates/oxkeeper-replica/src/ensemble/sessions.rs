@@ -98,7 +98,7 @@ impl Ensemble {
                 Some(Speaker::Learner(link))
                     if self.consensus.serves_learner(link) && self.consensus.supports(link, LEASES) =>
                 {
-                    let count = service.flight.revalidations(link).filter(|waiting| *waiting == session).count();
+                    let count = service.flight.revalidations(link, session);
                     Message::SessionAlive { session, count }.send(link, cx.out);
                 }
                 _ => clients.on_session_alive(session, usize::MAX, cx.out),

@@ -8,7 +8,8 @@ use oxkeeper_proto::quorum::{Packet, Revalidate};
 use oxkeeper_proto::txn::{Txn, TxnEntry};
 use oxkeeper_types::{ConnId, ErrorCode, Millis, SessionId, Xid, Zxid};
 use oxkeeper_zab::LinkId;
-use std::collections::VecDeque;
+use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, VecDeque};
 
 /// Every client since ZooKeeper 3.4 knows this code. `QuotaExceeded` would end the connection thread of kazoo before 2.10.
 pub(crate) const NO_SPACE: ErrorCode = ErrorCode::NotReadOnly;
@@ -81,6 +82,11 @@ pub struct Flight {
     syncs: VecDeque<WaitingSync<ClientSync>>,
     /// On the leader only; see [`Flight::pop_learner_response`].
     learner_syncs: VecDeque<WaitingSync<(LinkId, Packet)>>,
+    /// The number of REVALIDATE responses in `learner_syncs`.
+    revalidations: BTreeMap<(LinkId, SessionId), usize>,
+    /// Each session's last write through `indexed`. Only [`Flight::last_write_of`] updates it, so writes do not pay for it.
+    last_writes: BTreeMap<SessionId, Zxid>,
+    indexed: Zxid,
     /// The zxid of the newest transaction pushed.
     last_prepared: Zxid,
     /// Transactions through this zxid may be applied: they are committed or, in an election, logged. Never decreases.
@@ -98,6 +104,9 @@ impl Flight {
             txns: VecDeque::new(),
             syncs: VecDeque::new(),
             learner_syncs: VecDeque::new(),
+            revalidations: BTreeMap::new(),
+            last_writes: BTreeMap::new(),
+            indexed: last_processed,
             last_prepared: last_processed,
             released: last_processed,
             applied: last_processed,
@@ -143,6 +152,10 @@ impl Flight {
     }
     /// Queues the response to a REVALIDATE like a sync, after all transactions in flight and confirmation round `confirm`.
     pub(crate) fn push_revalidation(&mut self, link: LinkId, response: Revalidate, confirm: u64) {
+        if let Revalidate::Answer { session, .. } = response {
+            *self.revalidations.entry((link, session)).or_default() += 1;
+        }
+
         let origin = (link, Packet::Revalidate(response));
         self.learner_syncs.push_back(WaitingSync { origin, after: self.last_prepared, confirm });
     }
@@ -153,7 +166,20 @@ impl Flight {
         let sync = self.learner_syncs.front()?;
         // A quorum acknowledged a later proposal after the sync arrived, which also confirms the leadership.
         let is_due = sync.after < reached || (sync.after <= self.released && sync.confirm <= self.confirmed);
-        if is_due { self.learner_syncs.pop_front().map(|sync| sync.origin) } else { None }
+        if !is_due {
+            return None;
+        }
+
+        let (link, packet) = self.learner_syncs.pop_front()?.origin;
+        if let Packet::Revalidate(Revalidate::Answer { session, .. }) = packet
+            && let Entry::Occupied(mut count) = self.revalidations.entry((link, session))
+        {
+            *count.get_mut() -= 1;
+            if *count.get() == 0 {
+                count.remove();
+            }
+        }
+        Some((link, packet))
     }
     /// The learners whose clients wait for the transactions that a commit through `zxid` newly commits.
     pub fn asked_by(&self, zxid: Zxid) -> impl Iterator<Item = LinkId> {
@@ -170,18 +196,27 @@ impl Flight {
         self.txns.iter()
     }
     /// The session's last transaction that is not applied yet, apart from move records.
-    pub(crate) fn last_write_of(&self, session: SessionId) -> Option<Zxid> {
-        let mut entries = self.txns.iter().map(|proposed| &proposed.prepared.entry);
-        let last = entries.rfind(|entry| entry.header.session == session && !is_move_record(entry));
-        last.map(|entry| entry.header.zxid)
+    pub(crate) fn last_write_of(&mut self, session: SessionId) -> Option<Zxid> {
+        // Rebuild the index once most of its writes are applied.
+        if self.last_writes.len() > 2 * self.txns.len() {
+            self.last_writes.clear();
+            self.indexed = self.applied;
+        }
+
+        let from = self.txns.partition_point(|proposed| proposed.prepared.entry.header.zxid <= self.indexed);
+        for entry in self.txns.range(from..).map(|proposed| &proposed.prepared.entry) {
+            if !is_move_record(entry) {
+                self.last_writes.insert(entry.header.session, entry.header.zxid);
+            }
+        }
+        self.indexed = self.last_prepared;
+
+        self.last_writes.get(&session).copied().filter(|zxid| *zxid > self.applied)
     }
 
-    /// The sessions of the link's REVALIDATE responses that wait for a commit.
-    pub(crate) fn revalidations(&self, link: LinkId) -> impl Iterator<Item = SessionId> {
-        self.learner_syncs.iter().filter_map(move |sync| match sync.origin {
-            (to, Packet::Revalidate(Revalidate::Answer { session, .. })) if to == link => Some(session),
-            _ => None,
-        })
+    /// How many REVALIDATE responses for this link and session wait for a commit.
+    pub(crate) fn revalidations(&self, link: LinkId, session: SessionId) -> usize {
+        self.revalidations.get(&(link, session)).copied().unwrap_or(0)
     }
 
     /// The disk (or the quorum) has everything through `zxid`.
@@ -196,6 +231,7 @@ impl Flight {
         self.confirmed = 0;
         self.syncs.clear();
         self.learner_syncs.clear();
+        self.revalidations.clear();
         self.txns.iter_mut().for_each(|proposed| proposed.origin = Origin::Elsewhere);
     }
     /// Records a completed confirmation round.
@@ -232,5 +268,51 @@ impl Flight {
         }
         self.applied = zxid;
         self.txns.pop_front().map(Due::Txn)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use oxkeeper_proto::txn::TxnHeader;
+
+    fn push_write(flight: &mut Flight, session: SessionId) -> Zxid {
+        let zxid = flight.next_zxid();
+        let header = TxnHeader { session, cxid: 1, zxid, time: 0 };
+        let entry = TxnEntry { header, txn: Txn::Error { code: -1 }, digest: None };
+
+        flight.push(Proposed { prepared: Prepared::of_leader(entry), origin: Origin::Elsewhere });
+        zxid
+    }
+
+    #[test]
+    fn the_index_of_last_writes_follows_the_queue_and_stays_bounded() {
+        let mut flight = Flight::new(Zxid::ZERO);
+        for session in (1..100).map(SessionId) {
+            push_write(&mut flight, session);
+            let last = push_write(&mut flight, session);
+            assert_eq!(flight.last_write_of(session), Some(last));
+
+            flight.release(Zxid(last.0 - 1));
+            while flight.pop_due().is_some() {}
+            assert_eq!(flight.last_write_of(session), Some(last));
+            assert_eq!(flight.last_write_of(SessionId(session.0 - 1)), None);
+            assert!(flight.last_writes.len() <= 2);
+        }
+    }
+
+    #[test]
+    fn revalidations_are_counted_until_they_are_sent() {
+        let mut flight = Flight::new(Zxid::ZERO);
+        let session = SessionId(1);
+        for link in [1, 2, 1].map(LinkId) {
+            flight.push_revalidation(link, Revalidate::Answer { session, valid: true }, 0);
+        }
+
+        for expected in [2, 1, 1] {
+            assert_eq!(flight.revalidations(LinkId(1), session), expected);
+            flight.pop_learner_response(Zxid::ZERO).unwrap();
+        }
+        assert!(flight.revalidations.is_empty());
     }
 }
