@@ -204,12 +204,12 @@ impl DiskFile for RealFile {
     }
 }
 
+/// The flags come from libc, because rustix's raw backend defines `OFlags::DSYNC` as `O_SYNC`. That also syncs the
+/// modification time, at the cost of a journal commit per write.
 #[cfg(target_os = "linux")]
 fn open_direct(path: &Path) -> io::Result<File> {
-    use rustix::fs::OFlags;
     use std::os::unix::fs::OpenOptionsExt;
-    let flags = OFlags::DIRECT | OFlags::DSYNC;
-    OpenOptions::new().write(true).custom_flags(flags.bits() as i32).open(path)
+    OpenOptions::new().write(true).custom_flags(libc::O_DIRECT | libc::O_DSYNC).open(path)
 }
 #[cfg(not(target_os = "linux"))]
 fn open_direct(_: &Path) -> io::Result<File> {
@@ -257,6 +257,20 @@ mod tests {
         symlink("unmounted/log.2", dir.join("log.2")).unwrap();
         let lengths: Vec<u64> = RealDisk.list(dir).unwrap().iter().map(|entry| entry.length).collect();
         assert_eq!(lengths, [64 << 20, 0]);
+    }
+
+    #[test]
+    #[cfg(target_os = "linux")]
+    fn the_log_is_opened_with_o_dsync_and_without_o_sync() {
+        // The temporary directory may be a tmpfs, which has no direct I/O on older kernels.
+        let executable = std::env::current_exe().unwrap();
+        let log = tempfile::NamedTempFile::new_in(executable.parent().unwrap()).unwrap();
+
+        let direct = open_direct(log.path()).unwrap();
+        let flags = rustix::fs::fcntl_getfl(&direct).unwrap().bits() as i32;
+
+        // `O_SYNC` is `O_DSYNC` and one more bit.
+        assert_eq!(flags & (libc::O_DIRECT | libc::O_SYNC), libc::O_DIRECT | libc::O_DSYNC);
     }
 
     #[test]
