@@ -11,6 +11,7 @@ mod four_letter_words;
 mod hanging_disk;
 mod large_reads;
 mod legacy;
+mod log_rolls;
 mod metrics;
 mod peer_common;
 mod read_barrier_model;

@@ -3,7 +3,8 @@
 //!
 //! A log that has lost its tail looks like one that never had it, and epoch files have no checksum. So a member records
 //! both epochs and its last zxid whenever it writes an epoch or starts a log file, after every [`BYTES_BETWEEN`] of
-//! log, and at a clean shutdown. The file proves nothing about later writes.
+//! log, and at a clean shutdown. The file proves nothing about later writes, so the log need not wait for an update
+//! ([`crate::Persister::defer_last_synced`]).
 //!
 //! ZooKeeper ignores the file, so it may be stale. It is disregarded if `acceptedEpoch` shows that ZooKeeper has since
 //! run in a later epoch.
@@ -198,9 +199,32 @@ impl LogWriter {
             noted.last = last;
             noted.logs = required_logs(&*self.disk, &self.dirs, std::mem::take(&mut noted.logs))?;
         }
+        self.has_deferred_note = false;
         let promised = noted.accepted;
         change(noted);
         if self.is_evidence && (noted.accepted == promised || LastSynced::load(&*self.disk, &self.dirs)?.is_none()) {
+            return Ok(());
+        }
+        noted.write(&*self.disk, &self.dirs)
+    }
+
+    /// Records that the log has grown, into `new_file` if there is one. Writes wait for this, so it avoids listing the files.
+    pub(crate) fn note_progress(&mut self, new_file: Option<Zxid>) -> StorageResult<()> {
+        let last = self.last();
+        let Some(noted) = self.noted.as_mut().filter(|_| !self.is_evidence) else { return Ok(()) };
+        // The first log is never deferred, because a `dataLogDir` that was emptied would look intact.
+        let Some(&oldest) = noted.logs.first() else { return self.note(|_| {}) };
+
+        noted.last = last;
+        noted.logs.extend(new_file);
+
+        let was_purged = new_file.is_some() && !self.disk.exists(&self.dirs.log_path(oldest));
+        if was_purged {
+            noted.logs = required_logs(&*self.disk, &self.dirs, std::mem::take(&mut noted.logs))?;
+        }
+
+        if self.defers_notes {
+            self.has_deferred_note = true;
             return Ok(());
         }
         noted.write(&*self.disk, &self.dirs)

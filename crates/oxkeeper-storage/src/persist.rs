@@ -6,6 +6,7 @@
 use crate::disk::Disk;
 use crate::epoch_file::write_epoch;
 use crate::error::{StorageError, StorageResult};
+use crate::last_synced::LastSynced;
 use crate::log::truncate::truncate_history;
 use crate::log::{LogWriter, SyncObserver};
 use crate::names::{ACCEPTED_EPOCH, CURRENT_EPOCH, SnapshotFile};
@@ -64,6 +65,15 @@ impl Persister {
     /// The newest log, if one was started since the last call.
     pub fn take_anchor(&mut self) -> Option<Anchor> {
         self.log.anchor.take()
+    }
+    /// From now on, appends and rolls leave their updates of `.lastSynced` to [`Persister::take_last_synced`].
+    pub fn defer_last_synced(&mut self) {
+        self.log.defers_notes = true;
+    }
+    /// The deferred update, if there is one. The caller may write it during further appends and rolls. It must finish
+    /// before any other operation, whose newer content it would overwrite.
+    pub fn take_last_synced(&mut self) -> Option<LastSynced> {
+        if std::mem::take(&mut self.log.has_deferred_note) { self.log.noted.clone() } else { None }
     }
     pub fn is_dead(&self) -> bool {
         self.poisoned.is_some()
@@ -134,7 +144,6 @@ impl Persister {
     pub fn close(&mut self) -> StorageResult<()> {
         self.guarded(|log| {
             log.roll()?;
-            log.sync()?;
             log.note(|_| {})
         })
     }
@@ -162,7 +171,6 @@ fn execute(
         Persist::TruncateLog { zxid } => {
             flush_appends(log, pending, done)?;
             log.roll()?;
-            log.sync()?;
             log.note_replacement(*zxid)?;
             done.push(match truncate_history(&**log.disk(), &log.dirs, *zxid)? {
                 Some(_) => {

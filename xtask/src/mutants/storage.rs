@@ -17,13 +17,18 @@ pub const MUTANTS: &[Mutant] = &[
         name: "log-name-not-synced",
         what: "the name of a new log file is not synced",
         like: "DK021",
-        edits: &[("storage/src/log/writer.rs", "std::mem::take(&mut self.dir_changed)", "false")],
+        edits: &[("storage/src/log/writer.rs", "if «new_file.is_some()» {", "false")],
     },
     Mutant {
         name: "rolled-log-not-synced",
         what: "the end of a log file is not synced when the next one begins",
         like: "",
-        edits: &[("storage/src/log/writer.rs", "if «self.options.force_sync» {", "false")],
+        edits: &[(
+            "storage/src/log/writer.rs",
+            "«self.sync()?;»
+        self.close_file()",
+            "self.write_out(false)?;",
+        )],
     },
     Mutant {
         name: "cut-not-synced",

@@ -7,6 +7,7 @@
 #[allow(deprecated)]
 pub use crate::legacy::startup::{EXIT_DISK_FAILED, EXIT_TRUNCATE_FAILED};
 
+use super::metadata_thread::{self, MetadataQueue};
 use super::{history_file, replacement};
 use crate::observability::journal::{Event, Kind};
 use crate::observability::metrics::groups::DiskMetrics;
@@ -21,6 +22,7 @@ use crate::util::lock::lock;
 use crate::util::supervisor::FailureKind;
 use oxkeeper_machine::sync::atomic::Ordering::Release;
 use oxkeeper_machine::sync::{Arc, Condvar, Mutex, PoisonError};
+use oxkeeper_machine::thread::Member;
 use oxkeeper_machine::time::Instant;
 use oxkeeper_replica::Input;
 use oxkeeper_replica::admission_io::{AdmissionEvent, Store, When};
@@ -50,6 +52,7 @@ pub struct DiskQueue {
     wake: Condvar,
     history: Arc<DataFiles>,
     space: Arc<SpaceState>,
+    metadata: Arc<MetadataQueue>,
 }
 
 #[derive(Default)]
@@ -200,11 +203,49 @@ impl DiskThread {
             threshold_ms: self.server.files.slow_sync.as_millis(),
             began: Instant::now(),
         }));
-        if self.write_batches().is_ok()
+
+        let Ok(metadata_thread) = self.start_metadata_thread() else { return };
+        let written = self.write_batches();
+        self.queue.metadata.stop();
+        self.core.supervisor.join(metadata_thread);
+
+        if written.is_ok()
             && let Err(error) = self.persister.close()
         {
             tracing::warn!("cannot close the transaction log cleanly; the next start will recover it: {error}");
         }
+    }
+
+    fn start_metadata_thread(&mut self) -> Result<Member, Halted> {
+        let queue = self.queue.metadata.clone();
+        let server = self.server.clone();
+        let supervisor = self.core.supervisor.clone();
+
+        self.persister.defer_last_synced();
+        supervisor.on_halt(&queue, MetadataQueue::stop);
+
+        let spawned =
+            self.core.supervisor.spawn("metadata", move || metadata_thread::run(&queue, &server, &supervisor));
+        spawned.map_err(|error| self.fail(FailureKind::Disk, format!("cannot start the metadata thread: {error}")))
+    }
+
+    /// Passes the log's progress to the metadata thread.
+    fn update_metadata(&mut self) {
+        let last_synced = self.persister.take_last_synced();
+        let new_log = self.persister.take_anchor();
+
+        if new_log.is_some() {
+            *lock(&self.server.history.member.new_log) = new_log;
+        }
+        if new_log.is_some() || last_synced.is_some() {
+            self.queue.metadata.put(last_synced);
+        }
+    }
+
+    /// Call this before any request but an append or a roll, so that an older update cannot overwrite what it records.
+    fn flush_metadata(&self) -> Result<(), Halted> {
+        self.queue.metadata.flush();
+        self.check_running()
     }
 
     fn write_batches(&mut self) -> Result<(), Halted> {
@@ -236,7 +277,7 @@ impl DiskThread {
             self.store_history(self.server.history.member.take_due())?;
             synced = Instant::now();
         }
-        self.check_running()
+        self.flush_metadata()
     }
 
     fn check_running(&self) -> Result<(), Halted> {
@@ -271,6 +312,13 @@ impl DiskThread {
 
     /// Syncs and reports once per batch. A large batch is split, so that a slow disk is not mistaken for an unresponsive one.
     fn persist(&mut self, batch: &mut Vec<Persist>) -> Result<(), Halted> {
+        // A roll waits for the end of its batch, which would otherwise have to sync two files.
+        let count = batch.len();
+        batch.retain(|request| !matches!(request, Persist::RollLog));
+        if batch.len() < count {
+            batch.push(Persist::RollLog);
+        }
+
         let part_max = self.server.files.log.unsynced_bytes_max;
         while !batch.is_empty() {
             let mut length = 0;
@@ -289,13 +337,14 @@ impl DiskThread {
     }
 
     fn persist_part(&mut self, batch: &mut Vec<Persist>) -> Result<(), Halted> {
+        if !batch.iter().all(|request| matches!(request, Persist::Append { .. } | Persist::RollLog)) {
+            self.flush_metadata()?;
+        }
+
         self.persister.roll_at(self.queue.space.roll_bytes());
         let (done, start, end) = self.metrics.disk.timed(|| self.persister.persist(batch));
         let done = done.map_err(|error| self.write_failed(&error))?;
-        // Logging must go on if only `dataDir` fails. The previous anchor holds until its log is purged.
-        if let Some(Err(error)) = self.persister.take_anchor().map(|new| history_file::bind(&self.server, Some(new))) {
-            tracing::warn!("cannot record the new transaction log in .history: {error}");
-        }
+        self.update_metadata();
         let appends = batch.iter().filter(|request| matches!(request, Persist::Append { .. })).count() as u64;
         if appends > 0 {
             self.metrics.core.batch_size.add(appends);
@@ -329,6 +378,7 @@ impl DiskThread {
         let Persist::TruncateLog { zxid } = request else { unreachable!("not a truncation request") };
         tracing::warn!("Truncating log to get in sync with the leader {zxid}");
         self.note_repair(format!("truncating the uncommitted transactions after {zxid}"));
+        self.flush_metadata()?;
         let history = self.server.history.clone();
         let _files = history.end_generation();
         self.check_running()?;
@@ -373,6 +423,7 @@ impl DiskThread {
         let ReceivedSnapshot { tree, writer } = snapshot;
         let zxid = tree.last_processed();
         let trailers = self.server.files.snapshot.trailers(zxid, tree.digest());
+        self.flush_metadata()?;
         let history = self.server.history.clone();
         let _files = history.end_generation();
         self.check_running()?;

@@ -38,10 +38,15 @@ pub(super) fn bind(server: &StorageContext, anchor: Option<Anchor>) -> StorageRe
     change(server, |stored| stored.anchor = anchor)
 }
 
+pub(super) fn bind_new_log(server: &StorageContext) -> StorageResult<()> {
+    change(server, |_| {})
+}
+
 /// Call it before writing the snapshot at `zxid`, and without the lock on the files, which a purge may need meanwhile.
 pub(super) fn before_snapshot(server: &StorageContext, zxid: Zxid) -> StorageResult<()> {
     if server.history.synced.load(SeqCst) >= zxid.0 {
-        return Ok(());
+        // The snapshot lets a purge remove older logs, so none of them may remain the anchor.
+        return bind_new_log(server);
     }
     change(server, |stored| stored.snapshot_ahead = Some(zxid))
 }
@@ -50,6 +55,7 @@ fn change(server: &StorageContext, change: impl FnOnce(&mut HistoryRecord)) -> S
     let (stored, _storing) = (&server.history.member.stored, lock(&server.history.member.storing));
     let Some(before) = lock(stored).clone() else { return Ok(()) };
     let mut record = before.clone();
+    record.anchor = lock(&server.history.member.new_log).take().or(record.anchor);
     change(&mut record);
     if record != before {
         record.store(&*server.disk, &server.files.dirs)?;

@@ -2,6 +2,7 @@
 
 pub mod disk_thread;
 mod history_file;
+mod metadata_thread;
 pub mod recovery;
 mod replacement;
 pub(crate) mod reserve;

@@ -5,6 +5,7 @@ use oxkeeper_machine::sync::Mutex;
 use oxkeeper_machine::sync::atomic::Ordering::{Relaxed, SeqCst};
 use oxkeeper_machine::sync::atomic::{AtomicBool, AtomicU64};
 use oxkeeper_replica::admission_io::{Condition, Store, When};
+use oxkeeper_storage::recovery::anchor::Anchor;
 use oxkeeper_storage::recovery::identity::HistoryRecord;
 use oxkeeper_types::ServerId;
 use oxkeeper_types::history::{HistoryId, MemberStatus};
@@ -17,6 +18,8 @@ pub(crate) struct MemberHistory {
     pub stored: Mutex<Option<HistoryRecord>>,
     /// Held while that file is written, so that readers of `stored` never wait for the disk.
     pub storing: Mutex<()>,
+    /// A new log file, which the next write of `.history` records.
+    pub new_log: Mutex<Option<Anchor>>,
     unstored: Mutex<VecDeque<Store>>,
     has_unstored: AtomicBool,
     /// What to send with each notification.

@@ -1,4 +1,4 @@
-//! An in-memory disk with a hook before each create and sync, so that a test can block or fail the call.
+//! An in-memory disk with a hook before each create, listing and sync, so that a test can block or fail the call.
 #![allow(dead_code)]
 
 use oxkeeper_storage::disk::{DirEntry, Disk, DiskFile};
@@ -11,7 +11,9 @@ use std::sync::{Arc, Condvar, Mutex};
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Call {
     Create,
+    List,
     Sync,
+    SyncDir,
 }
 
 type Before = Arc<dyn Fn(Call) + Send + Sync>;
@@ -53,6 +55,7 @@ impl Disk for WatchedDisk {
         self.disk.remove(path)
     }
     fn list(&self, dir: &Path) -> io::Result<Vec<DirEntry>> {
+        (self.before)(Call::List);
         self.disk.list(dir)
     }
     fn create_dir_all(&self, dir: &Path) -> io::Result<()> {
@@ -65,6 +68,7 @@ impl Disk for WatchedDisk {
         self.disk.exists(path)
     }
     fn sync_dir(&self, dir: &Path) -> io::Result<()> {
+        (self.before)(Call::SyncDir);
         self.disk.sync_dir(dir)
     }
 }
@@ -114,7 +118,7 @@ impl Gate {
         *self.shut.0.lock().unwrap() = shut;
         self.shut.1.notify_all();
     }
-    fn pass(&self) {
+    pub fn pass(&self) {
         let mut shut = self.shut.0.lock().unwrap();
         while *shut {
             shut = self.shut.1.wait(shut).unwrap();

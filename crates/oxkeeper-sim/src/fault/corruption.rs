@@ -2,7 +2,8 @@
 //! repair it.
 //!
 //! Only a minority of the voters is affected, once each, so every acknowledged write keeps a healthy copy. `log_gaps.rs` covers losses on
-//! all voters. Undetectable corruption is excluded (`docs/FORMATS.md`): a log tail that looks unwritten, and an increased acceptedEpoch.
+//! all voters. Undetectable corruption is excluded (`docs/FORMATS.md`): a log tail that looks unwritten, a missing log that
+//! `.lastSynced` does not list yet, and an increased acceptedEpoch.
 
 use super::Fault;
 use crate::foreign::plan::Others;
@@ -14,6 +15,8 @@ use crate::swarm::RunOptions;
 use crate::trace::Actor;
 use crate::world::{Crash, World};
 use oxkeeper_storage::Disk;
+use oxkeeper_storage::last_synced::LastSynced;
+use oxkeeper_storage::names::parse_log_name;
 use oxkeeper_storage::recovery::identity::PAIRING_FILE;
 use std::path::{Path, PathBuf};
 
@@ -85,8 +88,11 @@ impl World {
         let newest_log = files.iter().rposition(|path| is_log(path)).filter(|_| r.chance(40));
         let path = files.swap_remove(newest_log.unwrap_or_else(|| r.index(files.len())));
         let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
+        let is_unlisted = parse_log_name(&name)
+            .zip(LastSynced::read(&host.disk, &host.dirs))
+            .is_some_and(|(first, synced)| first > synced.last);
         let what = match r.below(10) {
-            0..3 => {
+            0..3 if !is_unlisted => {
                 self.lose_file(h, &path);
                 "is gone"
             }

@@ -16,6 +16,9 @@ use std::path::{Path, PathBuf};
 
 /// How far past a clean end to look for unexpected data.
 const CLEAN_WINDOW_BYTES: u64 = 1 << 20;
+/// The records of a torn batch start within this distance of each other. Earlier releases assume the same value.
+const TORN_BYTES_MAX: u64 = 16 << 20;
+const _: () = assert!(UNSYNCED_BYTES_MAX as u64 <= TORN_BYTES_MAX);
 
 /// What replay found in the log.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -271,8 +274,7 @@ fn check_end(
         let expected = format!("the transactions through {synced}, which were synced");
         return Err(StorageError::damaged(path, offset, last_good, expected, reason, LOG_ADVICE));
     }
-    let reach = 2 * UNSYNCED_BYTES_MAX as u64;
-    if let Some(record) = beyond.last_record.filter(|record| *record > offset + reach) {
+    if let Some(record) = beyond.last_record.filter(|record| *record > offset + TORN_BYTES_MAX) {
         let got = format!("{reason}; there are valid transactions after it up to offset {record}");
         return Err(StorageError::damaged(path, offset, last_good, "a transaction", got, LOG_ADVICE));
     }

@@ -9,8 +9,11 @@ use super::*;
 use crate::disk::{BLOCK_BYTES, Disk};
 use crate::error::{StorageError, StorageResult};
 use crate::fault_disk::{FaultDisk, Loss};
-use crate::names::Dirs;
-use oxkeeper_types::Zxid;
+use crate::last_synced::LastSynced;
+use crate::names::{Compression, Dirs};
+use crate::persist::Persister;
+use oxkeeper_types::persist::Persist;
+use oxkeeper_types::{Epoch, Zxid};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -139,16 +142,78 @@ fn file_over_the_size_limit_is_rolled_after_the_sync() {
     assert_eq!(fixture.replay(0).0, [1, 2, 3, 4, 5, 6]);
 }
 
+/// A member's persister, which defers `.lastSynced` and has logged transaction 1.
+fn member(fixture: &Fixture) -> Persister {
+    let mut writer = fixture.writer(SMALL, 0);
+    writer.keep_last_synced(Epoch(0), Epoch(0)).unwrap();
+
+    let mut persister = Persister::new(writer);
+    persister.defer_last_synced();
+    persister.persist(&[append(1, 100)]).unwrap();
+    persister
+}
+
+fn append(zxid: i64, bytes: usize) -> Persist {
+    let txn = [&body(zxid)[..32], &vec![7; bytes]].concat();
+    Persist::Append { zxid: Zxid(zxid), txn: txn.into() }
+}
+
+#[test]
+fn a_batch_that_grows_the_file_takes_one_sync() {
+    for bytes in [1000, 300 << 10] {
+        let fixture = Fixture::new();
+        let mut persister = member(&fixture);
+        let batch = Vec::from_iter((2..34).map(|zxid| append(zxid, bytes)));
+
+        let before = fixture.disk.calls();
+        persister.persist(&batch).unwrap();
+        assert_eq!(fixture.disk.calls() - before, 3, "one call each to extend, write and sync");
+
+        fixture.disk.crash(Loss::Everything);
+        assert_eq!(fixture.read_from(1).len(), 33);
+    }
+}
+
+#[test]
+fn only_the_first_log_and_epochs_wait_for_last_synced() {
+    let fixture = Fixture::new();
+    let stored = || LastSynced::read(&fixture.disk, &fixture.dirs).unwrap().logs;
+    let mut persister = member(&fixture);
+
+    persister.persist(&[Persist::RollLog, append(2, 100)]).unwrap();
+    assert_eq!(stored(), [Zxid(1)]);
+    assert_eq!(persister.take_last_synced().unwrap().logs, [1, 2].map(Zxid));
+
+    persister.persist(&[Persist::RollLog, append(3, 100), Persist::AcceptedEpoch(Epoch(1))]).unwrap();
+    assert_eq!(stored(), [1, 2, 3].map(Zxid));
+    assert_eq!(persister.take_last_synced(), None);
+}
+
+#[test]
+fn last_synced_forgets_a_purged_log_but_not_a_lost_one() {
+    let fixture = Fixture::new();
+    let mut persister = member(&fixture);
+    persister.persist(&[Persist::RollLog, append(2, 100)]).unwrap();
+
+    fixture.disk.create(&fixture.dirs.snapshot_path(Zxid(1), Compression::None)).unwrap();
+    persister.persist(&[Persist::RollLog]).unwrap();
+    fixture.disk.remove(&fixture.path(1)).unwrap();
+    fixture.disk.remove(&fixture.path(2)).unwrap();
+
+    persister.persist(&[append(3, 100)]).unwrap();
+    assert_eq!(persister.take_last_synced().unwrap().logs, [2, 3].map(Zxid));
+}
+
 #[test]
 fn oversized_batch_is_synced_in_parts() {
     let fixture = Fixture::new();
     let mut writer = fixture.writer(LogOptions { preallocate_bytes: 0, ..SMALL }, 0);
     let before = fixture.disk.calls();
-    let large = |zxid: i64| [&body(zxid)[..32], &vec![7; 3 << 20]].concat();
+    let large = |zxid: i64| [&body(zxid)[..32], &vec![7; UNSYNCED_BYTES_MAX / 3]].concat();
     for zxid in 1..=4 {
         writer.append(Zxid(zxid), &large(zxid)).unwrap();
     }
-    assert!(fixture.disk.calls() > before + 1, "three bodies of 3 MiB exceed the unsynced limit");
+    assert!(fixture.disk.calls() > before + 1, "three bodies exceed the unsynced limit");
     writer.sync().unwrap();
     assert_eq!(fixture.read_from(1), [1, 2, 3, 4]);
 }

@@ -29,7 +29,7 @@ pub const ZERO_AHEAD_BYTES: u64 = 512 << 10;
 const ZEROS_FOR_BATCHES_BELOW: u64 = 64 << 10;
 /// The most bytes that may be unsynced at once; a larger batch is synced in parts. Recovery relies on this to
 /// distinguish a torn write from corruption.
-pub const UNSYNCED_BYTES_MAX: usize = 8 << 20;
+pub const UNSYNCED_BYTES_MAX: usize = 12 << 20;
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct LogOptions {
@@ -88,12 +88,10 @@ pub struct LogWriter {
     /// The last transaction appended, or recovered.
     last: Zxid,
     current: Option<Current>,
-    /// Files that were rolled during this batch and are not yet synced.
-    rolled: Vec<(PathBuf, Box<dyn DiskFile>)>,
     /// Unwritten records, preceded by the written part of their first block.
     buffer: BlockBuffer,
-    /// A file was created since the directory was synced.
-    dir_changed: bool,
+    /// The first zxid of the current file, until its directory entry is synced.
+    new_file: Option<Zxid>,
     /// Bytes written to log files since the start.
     bytes_appended: u64,
     observer: Option<Box<dyn SyncObserver>>,
@@ -103,6 +101,10 @@ pub struct LogWriter {
     pub(crate) is_evidence: bool,
     /// The value of [`LogWriter::bytes_appended`] at the last periodic update of `.lastSynced`.
     noted_at: u64,
+    /// See [`crate::Persister::defer_last_synced`].
+    pub(crate) defers_notes: bool,
+    /// `noted` has changed since it was last written or taken.
+    pub(crate) has_deferred_note: bool,
     /// The last file that was started, until [`crate::Persister::take_anchor`].
     pub(crate) anchor: Option<Anchor>,
 }
@@ -131,14 +133,15 @@ impl LogWriter {
             roll_bytes: u64::MAX,
             last,
             current: None,
-            rolled: Vec::new(),
             buffer: BlockBuffer::default(),
-            dir_changed: false,
+            new_file: None,
             bytes_appended: 0,
             observer: None,
             noted: None,
             is_evidence: false,
             noted_at: 0,
+            defers_notes: false,
+            has_deferred_note: false,
             anchor: None,
         }
     }
@@ -189,71 +192,60 @@ impl LogWriter {
         Ok(())
     }
 
-    /// Writes what was appended and makes it durable: one sync per file written to.
+    /// Writes what was appended and makes it durable. That takes one sync, and one more for the name of a new file.
     pub fn sync(&mut self) -> StorageResult<()> {
-        self.sync_rolled()?;
         self.write_out(self.options.force_sync)?;
-        let max = self.options.file_bytes_max.unwrap_or(u64::MAX).min(self.roll_bytes);
-        if self.current.as_ref().is_some_and(|current| current.written > max) {
-            // The file is already synced, and trimming it need not be durable.
-            self.roll()?;
-            self.rolled.clear();
-        }
+
         // Sync the directory after creating a file. ZooKeeper does not, so it can lose a whole new log (DK021).
-        let mut is_due = self.bytes_appended - self.noted_at >= BYTES_BETWEEN;
-        if std::mem::take(&mut self.dir_changed) {
+        let new_file = self.new_file.take();
+        if new_file.is_some() {
             let dir = &self.dirs.logs;
             self.disk.sync_dir(dir).map_err(|e| StorageError::io("sync directory", dir, e))?;
-            is_due = true;
         }
-        if is_due {
+
+        if new_file.is_some() || self.bytes_appended - self.noted_at >= BYTES_BETWEEN {
             self.noted_at = self.bytes_appended;
-            self.note(|_| {})?;
+            self.note_progress(new_file)?;
+        }
+
+        let max = self.options.file_bytes_max.unwrap_or(u64::MAX).min(self.roll_bytes);
+        if self.current.as_ref().is_some_and(|current| current.written > max) {
+            self.close_file()?;
         }
         Ok(())
     }
 
-    /// Closes the current file. The next append starts a new one, named after its zxid (DK019).
+    /// Syncs and closes the current file. The next append starts a new one, named after its zxid (DK019).
     pub fn roll(&mut self) -> StorageResult<()> {
-        self.write_out(false)?;
+        // Only one file may have unsynced records, or a crash could keep the second file and lose the end of the first.
+        self.sync()?;
+        self.close_file()
+    }
+
+    fn close_file(&mut self) -> StorageResult<()> {
         let Some(current) = self.current.take() else { return Ok(()) };
         self.buffer.clear();
         if current.allocated > current.written {
-            // Frees the zeros that were written ahead.
+            // Frees the zeros that were written ahead. Readers skip them, so this need not be durable.
             current.file.set_length(current.written).map_err(|e| StorageError::io("trim", &current.path, e))?;
         }
-        self.rolled.push((current.path, current.file));
         Ok(())
     }
 
     /// Continues after `last`, once a snapshot was installed there or the log was truncated to it.
     pub fn restart_after(&mut self, last: Zxid) -> StorageResult<()> {
         self.roll()?;
-        self.sync()?;
         self.last = last;
         Ok(())
     }
 
     fn start_file(&mut self, first: Zxid) -> StorageResult<()> {
         assert_eq!(self.buffer.end(), 0, "bytes of another file are not written yet");
-        // Only one file may have unsynced records, or a crash could keep the second file and lose the end of the first.
-        self.sync_rolled()?;
         let path = self.dirs.log_path(first);
         let file = self.disk.create_direct(&path).map_err(|e| StorageError::io("create", &path, e))?;
-        self.dir_changed = true;
+        self.new_file = Some(first);
         self.buffer.append(HEADER_BYTES, |out| out.extend_from_slice(&format::header()));
         self.current = Some(Current { path, file, written: 0, allocated: 0, zeroed: 0 });
-        Ok(())
-    }
-
-    fn sync_rolled(&mut self) -> StorageResult<()> {
-        for (path, file) in std::mem::take(&mut self.rolled) {
-            if self.options.force_sync {
-                let length = file.length().unwrap_or(0);
-                observed(&mut self.observer, &path, length, || file.sync_data())
-                    .map_err(|e| StorageError::io("sync", &path, e))?;
-            }
-        }
         Ok(())
     }
 
