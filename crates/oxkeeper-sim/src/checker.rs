@@ -62,6 +62,7 @@ impl World {
                 check.on_logged(h, &text);
             }
             Observation::OverBudget(how) => check.fail("Memory", format!("server {} {how}", h + 1)),
+            Observation::PastDeadline(how) => check.fail("PastDeadline", format!("server {} {how}", h + 1)),
             Observation::Step(text) => trace.note(*now, actor, "step", &[], || text),
             // Packets that were in flight when the link closed are discarded.
             Observation::Heard(_, Some(link)) if running.ended.contains(&link) => {}

@@ -58,6 +58,7 @@ mutants! {
     SyncOvertaken = "sync-overtaken", "a leader's SYNC is sent after the COMMITs of the same step", "";
     SyncAtApply = "sync-at-apply", "a leader's SYNC is sent only after it has applied what was proposed before the sync", "";
     WallClockTimeouts = "wall-clock-timeouts", "timeouts are measured with the wall clock", "1366";
+    TimerFiresEarly = "timer-fires-early", "a timer fires a millisecond before its work is due, so the core spins", "";
     ProposalLost = "proposal-lost", "every fiftieth PROPOSAL is lost on its link", "2355";
     CloseAltered = "close-altered", "a learner deletes all but one ephemeral of a closed session", "1208, ClickHouse 65198";
     CommitLost = "commit-lost", "every fiftieth COMMIT is lost on its link", "";

@@ -97,6 +97,10 @@ pub fn of_host(options: &RunOptions, host: &Host) -> ServerSettings {
     let mut settings = ServerSettings::new(&config, options.seed ^ host.id.0 as u64).expect("it names no files");
     settings.client.threads = 1;
     settings.replica.container_check_interval = Millis(5_000);
+    if options.seed.is_multiple_of(4) {
+        // The deletes of one scan then outlast the interval.
+        settings.replica.containers_per_minute_max = 10;
+    }
     settings.replica.snap_count = options.snap_count;
     settings.replica = options.knobs.replica(settings.replica);
     settings.files.log = options.knobs.log(settings.files.log);

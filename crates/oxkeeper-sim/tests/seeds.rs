@@ -84,7 +84,11 @@ fn zookeeper_peers_participate_and_faulty_peers_are_disconnected() {
 /// Shows that the checkers work. The part `sim` tries more mutants.
 #[test]
 fn mutants_are_found() {
-    for (bug, rule) in [(Mutant::AckBeforeSync, "PersistBeforeSend"), (Mutant::EventLost, "Watch")] {
+    for (bug, rule) in [
+        (Mutant::AckBeforeSync, "PersistBeforeSend"),
+        (Mutant::EventLost, "Watch"),
+        (Mutant::TimerFiresEarly, "PastDeadline"),
+    ] {
         let mut runs = bug.candidates(1..).take(SEEDS_MAX).map(RunOptions::plain);
         let options = runs.find(|options| planted(bug, options.clone()) == Some(rule));
         let options = options.unwrap_or_else(|| panic!("no seed finds {} by {rule}", bug.name()));

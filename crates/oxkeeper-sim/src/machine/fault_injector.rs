@@ -7,8 +7,8 @@ use crate::random::Random;
 use oxkeeper_proto::quorum::{AckEpoch, Packet};
 use oxkeeper_replica::output::{Mode, PeerOutput};
 use oxkeeper_replica::{CloseReason, Control, Input, Outputs};
-use oxkeeper_types::Zxid;
 use oxkeeper_types::persist::Persisted;
+use oxkeeper_types::{Millis, Zxid};
 use oxkeeper_zab::{Input as ZabInput, LinkEnd, LinkId, ZabReport};
 use std::collections::VecDeque;
 
@@ -71,6 +71,10 @@ impl FaultInjector {
     }
     pub fn next_forged_input(&mut self) -> Option<Input> {
         self.forged.pop_front()
+    }
+
+    pub fn alter_deadline(&self, deadline: Millis) -> Millis {
+        if self.planted == Some(Mutant::TimerFiresEarly) { deadline - Millis(1) } else { deadline }
     }
 
     /// Alters the outputs from the offsets `[persists, peers, controls]` on.

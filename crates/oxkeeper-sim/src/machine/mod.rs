@@ -4,6 +4,7 @@
 //! and everything that takes time goes to the world's event queue as an [`Order`]. Each input and output of a replica goes to the checkers
 //! as an [`Observation`].
 
+mod deadlines;
 mod disk;
 mod fault_injector;
 mod kernel;

@@ -1,5 +1,6 @@
 //! A replica under observation: the checkers see all its inputs and outputs in order, and each output is a crash point.
 
+use super::deadlines::Deadlines;
 use super::disk::pass_point;
 use super::fault_injector::FaultInjector;
 use super::kernel::with;
@@ -64,6 +65,8 @@ pub enum Observation {
     Members(Members),
     /// How the server has exceeded its memory budget.
     OverBudget(String),
+    /// How a timer has stayed in the past.
+    PastDeadline(String),
     /// All outputs of a step have been observed.
     EndOfStep,
     Applied {
@@ -85,6 +88,7 @@ pub struct Watched {
     lease_tap: LeaseTap,
     lease_mutants: Option<LeaseMutants>,
     budget: Option<Budget>,
+    deadlines: Deadlines,
     /// The sessions of the inputs that the replica holds.
     held_sessions: Vec<SessionId>,
 }
@@ -121,6 +125,7 @@ impl Watched {
             lease_tap: LeaseTap::new(machine),
             lease_mutants: options.planted.map(LeaseMutants::new),
             budget: Budget::of(options, machine),
+            deadlines: Deadlines::default(),
             held_sessions: Vec::new(),
         }
     }
@@ -350,7 +355,16 @@ impl CoreReplica for Watched {
             }
         }
 
+        let is_tick = matches!(event, Event::Input(Input::Tick));
+        if !is_tick && !matches!(event, Event::DiskRoom(_)) {
+            self.deadlines.on_other_input();
+        }
+
         self.dispatch(state, now, event, effects);
+
+        if is_tick && let Err(how) = self.deadlines.after_tick(now.monotonic, self.next_deadline()) {
+            self.observe(Observation::PastDeadline(how));
+        }
 
         self.lease_tap.on_failover_events(&effects.signals.failover_events);
         if let Some(mutants) = &mut self.lease_mutants {
@@ -371,7 +385,7 @@ impl CoreReplica for Watched {
         self.replica.has_committed()
     }
     fn next_deadline(&self) -> Millis {
-        self.replica.next_deadline()
+        self.fault_injector.alter_deadline(self.replica.next_deadline())
     }
     fn refuses_growth(&self) -> bool {
         self.replica.refuses_growth()
