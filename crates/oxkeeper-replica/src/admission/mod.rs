@@ -18,6 +18,7 @@ mod advice;
 mod audit;
 mod gate;
 mod joining;
+mod judged;
 mod ledger;
 mod lineage;
 #[cfg(test)]
@@ -33,6 +34,7 @@ use crate::admission_io::{Action, AdmissionSetup, Condition, Finding, When};
 use crate::step::Step;
 use advice::Advice;
 use audit::{Auditor, Outcome, Panel};
+use judged::Judged;
 use ledger::{Company, Ledger};
 use lineage::Relation;
 use oxkeeper_proto::quorum::Packet;
@@ -73,6 +75,7 @@ pub(crate) struct Admission {
     with_vote: Option<(ServerId, MemberStatus)>,
     with_handshake: Option<(LinkId, MemberStatus)>,
     verdict: Verdict,
+    judged: Option<Judged>,
     /// [`Verdict::may_lose`] when this server was elected. Its learners are repaired by the time it serves.
     may_have_lost: bool,
     leader: Option<ServerId>,
@@ -113,6 +116,7 @@ impl Admission {
             with_vote: None,
             with_handshake: None,
             verdict: Verdict::default(),
+            judged: None,
             may_have_lost: false,
             leader: None,
             is_serving: false,
@@ -310,7 +314,14 @@ impl Admission {
             statuses: statuses.chain(voters.contains(&self.me).then_some((self.me, own))).collect(),
             opaque: opaque.map(|(id, peer)| (*id, peer.epoch.unwrap_or_default())).collect(),
         };
-        let verdict = verdict::judge(&evidence);
+
+        let verdict = if self.judged.as_ref().is_some_and(|judged| judged.matches(quorums, &evidence)) {
+            self.verdict.clone()
+        } else {
+            self.judged = Some(Judged::new(quorums, &evidence));
+            verdict::judge(&evidence)
+        };
+
         let advice =
             if self.is_serving { None } else { advice::advise(self.me, own, &evidence, &verdict, &self.config_file) };
         let serving = evidence.statuses.iter().filter(|(_, status)| status.is_serving).map(|(id, _)| *id);

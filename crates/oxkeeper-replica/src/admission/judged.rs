@@ -1,0 +1,34 @@
+//! Remembers what the current verdict rests on. An election reviews it for every notification, and
+//! judging compares each pair of members several times.
+
+use super::verdict::Evidence;
+use oxkeeper_types::history::MemberStatus;
+use oxkeeper_types::{Epoch, ServerId};
+use oxkeeper_zab::quorum::Quorums;
+use std::collections::BTreeMap;
+
+/// An owned copy of [`Evidence`], whose voters and quorum rule follow from `quorums`.
+#[derive(Debug)]
+pub(super) struct Judged {
+    quorums: Quorums,
+    statuses: Vec<(ServerId, MemberStatus)>,
+    opaque: BTreeMap<ServerId, Epoch>,
+}
+
+impl Judged {
+    pub fn new(quorums: &Quorums, evidence: &Evidence) -> Judged {
+        Judged {
+            quorums: quorums.clone(),
+            statuses: evidence.statuses.iter().map(|(id, &status)| (*id, status.clone())).collect(),
+            opaque: evidence.opaque.clone(),
+        }
+    }
+
+    pub fn matches(&self, quorums: &Quorums, evidence: &Evidence) -> bool {
+        let Evidence { voters: _, is_quorum: _, statuses, opaque } = evidence;
+        let judged = self.statuses.iter().map(|(id, status)| (id, status));
+        let current = statuses.iter().map(|(id, status)| (id, *status));
+
+        self.quorums == *quorums && self.opaque == *opaque && judged.eq(current)
+    }
+}
