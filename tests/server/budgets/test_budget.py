@@ -1,10 +1,12 @@
 """The memory budget: the peak stays below the limit, and the server stays useful."""
 
 import concurrent.futures
+import random
 import re
 import resource
 import subprocess
 
+from harness import wire
 from harness.admin import PROMETHEUS, ROOT, Server, digest, ensemble, start_all
 from harness.checks import equal, wait
 from harness.environment import BINARY
@@ -144,16 +146,62 @@ def test_clients_that_do_not_read_or_finish_are_closed(scope):
 
 def test_many_large_responses_wait_instead_of_failing(scope):
     server = Server(scope, LIMITED).start().ready()
-    equal(Pipeline(server).one(create("/large", 1_000_000)), 0)
+    writer = Pipeline(server)
+    paths = [f"/{n}" for n in range(40)]
+    equal({writer.one(create(path, 1_000_000)) for path in paths}, {0})
 
-    def read_together():
-        together = [Pipeline(server) for _ in range(100)]
-        for client in together:
-            client.send([get("/large")] * 3)
-        return in_parallel(lambda client: [client.result() for _ in range(3)], together) == [[0] * 3] * len(together)
+    readers = [Pipeline(server) for _ in range(100)]
+    results = in_parallel(lambda n: readers[n].run(get(paths[(n + k) % len(paths)]) for k in range(8)), range(len(readers)))
+    equal(results, [[0] * 8] * len(readers))
+    check_peak(server)
 
-    # A stalled machine makes prompt readers look slow.
-    wait("a round without a disconnect", read_together)
+
+def test_readers_share_a_value_even_after_it_is_deleted(scope):
+    server = Server(scope, LIMITED, PROMETHEUS, f"metricsProvider.httpPort={free_port()}").start().ready()
+    writer = Pipeline(server)
+    value = random.Random(1).randbytes(1_000_000)
+    writer.call(wire.create("/large", value))
+
+    # Each response is larger than the socket buffers, and together they are larger than the limit.
+    readers = [Pipeline(server) for _ in range(60)]
+    for reader in readers:
+        reader.send([wire.multi(wire.MULTI_READ, [wire.get_data("/large")] * 5)])
+        assert reader.input.peek(1)
+
+    equal(writer.one(delete("/large")), 0)
+    wait("one counted copy", lambda: len(value) <= metric(server, "oxkeeper_memory_buffered_bytes") < 2 * len(value))
+
+    equal({reader.read_frame().count(value) for reader in readers}, {5})
+    wait("empty buffers", lambda: metric(server, "oxkeeper_memory_buffered_bytes") == 0)
+    check_peak(server)
+
+
+def test_a_slow_reader_outlasts_clients_that_hold_old_values(scope):
+    server = Server(scope, LIMITED).start().ready()
+    writer = Pipeline(server)
+    paths = [f"/{n}" for n in range(20)]
+    equal({writer.one(create(path, 1_000_000)) for path in paths}, {0})
+
+    def hoard():
+        for _ in range(16):
+            equal({writer.one(put(path, 1_000_000)) for path in paths[:8]}, {0})
+            hoarder = Pipeline(server)
+            hoarder.send([wire.multi(wire.MULTI_READ, map(wire.get_data, paths[:8]))])
+            assert hoarder.input.peek(1)
+
+    # It holds the most, and for longest.
+    slow = Pipeline(server)
+    slow.send([wire.multi(wire.MULTI_READ, map(wire.get_data, paths))])
+    left = int.from_bytes(slow.read(4), "big")
+    with concurrent.futures.ThreadPoolExecutor() as pool:
+        hoarding = pool.submit(hoard)
+        while left:
+            left -= len(slow.read(min(left, 128 << 10)))
+            concurrent.futures.wait([hoarding], timeout=0.1)
+        hoarding.result()
+
+    server.logs("memory is short")
+    equal(slow.one(get("/")), 0)
     check_peak(server)
 
 
