@@ -79,7 +79,8 @@ pub fn generate(seed: u64, requests: usize) -> Program {
         bad_path_percent: if rng.chance(30) { 12 } else { 2 },
         weights,
     };
-    let mut generator = Generator { rng, theme, next_identity: 1, open: [None; SLOTS] };
+    let enforces_quota = config.enforce_quota && theme.quota_percent > 0;
+    let mut generator = Generator { rng, theme, enforces_quota, next_identity: 1, open: [None; SLOTS] };
     let mut steps = vec![generator.open_new(0), generator.open_new(1)];
     if generator.theme.quota_percent > 0 {
         steps.extend(generator.quota_nodes());
@@ -122,6 +123,7 @@ fn rewrites_quota(step: &Step) -> bool {
 struct Generator {
     rng: Rng,
     theme: Theme,
+    enforces_quota: bool,
     next_identity: u32,
     /// Each slot's probable session. It is a guess, since responses are unknown here.
     open: [Option<u32>; SLOTS],
@@ -238,6 +240,15 @@ impl Generator {
             if request.body(Zxid(0)).len() < bytes_max && departures::when_pipelined(&request).is_none() {
                 requests.push(request);
             }
+        }
+
+        // Both servers read the usage from the applied tree too, so a second write would race with the first.
+        if self.enforces_quota {
+            let mut has_write = false;
+            requests.retain(|request| {
+                let is_write = OpCode::from_number(request.number()).is_some_and(OpCode::is_write);
+                !is_write || !std::mem::replace(&mut has_write, true)
+            });
         }
         Step::Burst { slot, requests }
     }
@@ -514,7 +525,8 @@ pub fn reaper_program(seed: u64) -> Program {
     let mut rng = Rng::new(seed);
     let config = ServerConfig { reaper_interval_ms: Some(300), ..ServerConfig::default() };
     let theme = Theme { acl_percent: 0, quota_percent: 0, bad_path_percent: 0, weights: vec![1] };
-    let mut generator = Generator { rng: rng.clone(), theme, next_identity: 1, open: [None; SLOTS] };
+    let mut generator =
+        Generator { rng: rng.clone(), theme, enforces_quota: false, next_identity: 1, open: [None; SLOTS] };
     let mut steps = vec![generator.open_new(0), generator.open_new(1)];
     let request = |request| Step::Request { slot: 0, xid: None, request };
     let open = || AclArg(Some(open_acl()));
