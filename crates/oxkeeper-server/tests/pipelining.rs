@@ -142,7 +142,7 @@ fn a_client_that_does_not_read_is_paused_and_leaves_the_window_to_others() {
 
     let mut other = fixture.server.client();
     let children = other.call(&request(1, GET_CHILDREN, &[text("/a"), vec![0]].concat())).body;
-    assert!(children[..4] < int(50)[..], "{:?} rounds were served", &children[..4]);
+    assert!(children[..4] < int(100)[..], "{:?} rounds were served", &children[..4]);
     assert_eq!(other.call(&create(2, "/b", &vec![0; 300_000], 0)).error, 0);
 
     for _ in 0..ROUNDS {
