@@ -49,7 +49,7 @@ pub struct Client {
     /// Set while it stays away.
     pub away: bool,
     /// It is connected to a read-only server.
-    is_read_only: bool,
+    pub(super) is_read_only: bool,
     /// It submits no regular requests before this time, in simulated microseconds.
     pub(crate) silent_until: u64,
     /// It submits no more requests.

@@ -45,10 +45,14 @@ impl World {
 
     pub(crate) fn submit_mixed_requests(&mut self, c: usize, seed: u64, requests: u64) {
         let r = &mut Random::new(seed, "flood");
+        // A read-only server may show uncommitted state, so the model cannot place its watches.
+        let client = &self.clients[c];
+        let may_watch = client.session.state().is_connected() && !client.is_read_only && client.watches.len() < 12;
+
         for n in 0..requests {
             let (op, request) = match r.below(10) {
                 0 => requests::sync(r),
-                1 | 2 if self.clients[c].watches.len() < 12 => requests::watch(r),
+                1 | 2 if may_watch => requests::watch(r),
                 1..=3 => requests::read(r),
                 _ => requests::write(r, format!("{c}.flood.{n}").into_bytes()),
             };
