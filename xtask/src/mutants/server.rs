@@ -24,7 +24,7 @@ pub const MUTANTS: &[Mutant] = &[
         what: "the disk thread is not woken",
         like: "",
         edits: &[(
-            "server/src/persistence/disk_thread.rs",
+            "server/src/persistence/disk_queue.rs",
             "if sleeping {\n            self.wake.notify_one();\n        }",
             "",
         )],

@@ -7,23 +7,23 @@
 #[allow(deprecated)]
 pub use crate::legacy::startup::{EXIT_DISK_FAILED, EXIT_TRUNCATE_FAILED};
 
+pub use super::disk_queue::{DiskQueue, DiskRequest};
+
+use super::disk_queue::{bytes, is_logging};
+use super::group_commit::{GroupCommit, Synced};
 use super::metadata_thread::{self, MetadataQueue};
 use super::{history_file, replacement};
 use crate::observability::journal::{Event, Kind};
-use crate::observability::metrics::groups::DiskMetrics;
 use crate::observability::metrics::{Metrics, bump};
 use crate::shared::core_queue::{CoreEvent, CoreQueue};
-use crate::shared::history::ReceivedSnapshot;
-use crate::shared::history::{DataFiles, StorageContext};
-use crate::shared::options::Batching;
-use crate::shared::space::SpaceState;
+use crate::shared::history::{ReceivedSnapshot, StorageContext};
 use crate::util::clock::millis_between;
 use crate::util::lock::lock;
 use crate::util::supervisor::FailureKind;
+use oxkeeper_machine::sync::Arc;
 use oxkeeper_machine::sync::atomic::Ordering::Release;
-use oxkeeper_machine::sync::{Arc, Condvar, Mutex, PoisonError};
 use oxkeeper_machine::thread::Member;
-use oxkeeper_machine::time::Instant;
+use oxkeeper_machine::time::{Duration, Instant};
 use oxkeeper_replica::Input;
 use oxkeeper_replica::admission_io::{AdmissionEvent, Store, When};
 use oxkeeper_storage::log::SyncObserver;
@@ -33,147 +33,7 @@ use oxkeeper_storage::recovery::degraded::is_loss;
 use oxkeeper_storage::recovery::startup::{RecoverOptions, recover};
 use oxkeeper_storage::{Persister, StorageError, StorageResult};
 use oxkeeper_types::persist::{Persist, Persisted};
-use std::collections::VecDeque;
 use std::path::Path;
-
-pub enum DiskRequest {
-    Persist(Persist),
-    /// Replaces all data with a completely received snapshot from the leader.
-    Install(Box<ReceivedSnapshot>),
-}
-
-/// The disk thread's input. It never blocks the core, which must keep handling timers and disk results, so the bound is
-/// upstream: above `DISK_BYTES_MAX` of unsynced transactions, the server reads neither client writes nor its leader
-/// ([`crate::shared::history::Backlog`]). Requests that were already on their way to the core come on top. An ensemble member
-/// whose disk does not respond for `syncLimit` also gives up its role, and then receives nothing.
-#[derive(Default)]
-pub struct DiskQueue {
-    waiting: Mutex<Waiting>,
-    wake: Condvar,
-    history: Arc<DataFiles>,
-    space: Arc<SpaceState>,
-    metadata: Arc<MetadataQueue>,
-}
-
-#[derive(Default)]
-struct Waiting {
-    requests: Vec<DiskRequest>,
-    /// When each `put` happened, and how many of its requests still wait.
-    arrivals: VecDeque<(Instant, usize)>,
-    stopped: bool,
-    /// The thread is blocked on `wake`.
-    sleeping: bool,
-    /// The history record has changed.
-    woken: bool,
-}
-
-impl Waiting {
-    /// Records that the oldest `count` requests leave the queue.
-    fn measure(&mut self, mut count: usize, metrics: &DiskMetrics) {
-        metrics.queue_size.add(self.requests.len() as u64);
-        let now = Instant::now();
-        while count > 0
-            && let Some((since, waiting)) = self.arrivals.pop_front()
-        {
-            metrics.queue_ms.add_many((now - since).as_millis() as u64, waiting.min(count) as u64);
-            if waiting > count {
-                self.arrivals.push_front((since, waiting - count));
-            }
-            count = count.saturating_sub(waiting);
-        }
-    }
-}
-
-/// Bytes of transactions.
-fn bytes(request: &Persist) -> usize {
-    match request {
-        Persist::Append { txn, .. } => txn.len(),
-        _ => 0,
-    }
-}
-
-impl DiskQueue {
-    pub fn new(history: Arc<DataFiles>) -> DiskQueue {
-        DiskQueue::with_budget(history, Arc::default())
-    }
-
-    pub(crate) fn with_budget(history: Arc<DataFiles>, space: Arc<SpaceState>) -> DiskQueue {
-        DiskQueue { history, space, ..DiskQueue::default() }
-    }
-
-    /// Queues all `requests`. `received` holds the snapshots that they install, in the same order.
-    pub fn put(&self, requests: &mut Vec<Persist>, received: &mut VecDeque<Box<ReceivedSnapshot>>) {
-        if requests.is_empty() {
-            return;
-        }
-        let total = requests.iter().map(bytes).sum();
-        self.history.backlog.grow(total);
-        self.space.on_queued(total);
-        let mut waiting = lock(&self.waiting);
-        waiting.arrivals.push_back((Instant::now(), requests.len()));
-        waiting.requests.extend(requests.drain(..).map(|request| match request {
-            Persist::InstallSnapshot { zxid } => {
-                let snapshot = received.pop_front().expect("a snapshot is installed after it was received");
-                assert_eq!(snapshot.tree.last_processed(), zxid, "the received snapshot has another zxid");
-                DiskRequest::Install(snapshot)
-            }
-            request => DiskRequest::Persist(request),
-        }));
-        let sleeping = std::mem::take(&mut waiting.sleeping);
-        drop(waiting);
-        if sleeping {
-            self.wake.notify_one();
-        }
-    }
-    /// Makes the thread take an empty batch.
-    pub(crate) fn wake(&self) {
-        lock(&self.waiting).woken = true;
-        self.wake.notify_one();
-    }
-    fn is_empty(&self) -> bool {
-        lock(&self.waiting).requests.is_empty()
-    }
-    /// Ends the thread once the queue is empty.
-    pub fn stop(&self) {
-        self.space.stop();
-        lock(&self.waiting).stopped = true;
-        self.wake.notify_one();
-    }
-    /// The next batch, or `None` if the queue is stopped and empty. `synced` is when the previous batch was synced.
-    fn take(&self, batching: &Batching, synced: Instant, metrics: &DiskMetrics) -> Option<Vec<DiskRequest>> {
-        let batch_max = batching.transactions_max;
-        let mut waiting = lock(&self.waiting);
-        while waiting.requests.is_empty() && !waiting.stopped && !waiting.woken {
-            waiting.sleeping = true;
-            waiting = self.wake.wait(waiting).unwrap_or_else(PoisonError::into_inner);
-        }
-        let woken = std::mem::take(&mut waiting.woken);
-        if waiting.requests.is_empty() {
-            return woken.then(Vec::new);
-        }
-        // As in ZooKeeper's `SyncRequestProcessor`: wait until the batch is full, the delay is over, or nothing arrives for one
-        // poll interval. Both times are 0 by default.
-        while waiting.requests.len() < batch_max && !waiting.stopped {
-            let timeout = batching.delay.saturating_sub(synced.elapsed()).min(batching.poll);
-            if timeout.is_zero() {
-                break;
-            }
-            let before = waiting.requests.len();
-            waiting.sleeping = true;
-            waiting = self.wake.wait_timeout(waiting, timeout).unwrap_or_else(PoisonError::into_inner);
-            waiting.sleeping = false;
-            if waiting.requests.len() == before {
-                break;
-            }
-        }
-        waiting.measure(batch_max, metrics);
-        if waiting.requests.len() <= batch_max {
-            return Some(std::mem::take(&mut waiting.requests));
-        }
-        let rest = waiting.requests.split_off(batch_max);
-        Some(std::mem::replace(&mut waiting.requests, rest))
-    }
-}
 
 /// The state of the disk thread.
 pub struct DiskThread {
@@ -251,6 +111,8 @@ impl DiskThread {
     fn write_batches(&mut self) -> Result<(), Halted> {
         let queue = self.queue.clone();
         let mut synced = Instant::now();
+        let mut group_commit = GroupCommit::new();
+
         while let Some(batch) = queue.take(&self.server.files.batching, synced, &self.metrics.disk) {
             self.store_history(self.server.history.member.take_due())?;
             let mut persists = Vec::with_capacity(batch.len());
@@ -273,9 +135,18 @@ impl DiskThread {
                     }
                 }
             }
-            self.persist(&mut persists)?;
+            let logged = self.persist(&mut persists)?;
             self.store_history(self.server.history.member.take_due())?;
             synced = Instant::now();
+
+            // An operator's `flushDelay` replaces the automatic wait.
+            let batching = &self.server.files.batching;
+            if let Some(logged) = logged.filter(|_| batching.delay.is_zero())
+                && let Some(wait) = group_commit.on_synced(&logged, batching.transactions_max)
+            {
+                let queued = queue.gather(wait, synced);
+                group_commit.on_waited(&logged, synced.elapsed(), queued);
+            }
         }
         self.flush_metadata()
     }
@@ -311,7 +182,8 @@ impl DiskThread {
     }
 
     /// Syncs and reports once per batch. A large batch is split, so that a slow disk is not mistaken for an unresponsive one.
-    fn persist(&mut self, batch: &mut Vec<Persist>) -> Result<(), Halted> {
+    /// Returns the last part, if it held only transactions.
+    fn persist(&mut self, batch: &mut Vec<Persist>) -> Result<Option<Synced>, Halted> {
         // A roll waits for the end of its batch, which would otherwise have to sync two files.
         let count = batch.len();
         batch.retain(|request| !matches!(request, Persist::RollLog));
@@ -320,6 +192,7 @@ impl DiskThread {
         }
 
         let part_max = self.server.files.log.unsynced_bytes_max;
+        let mut synced = None;
         while !batch.is_empty() {
             let mut length = 0;
             let is_full = |request: &Persist| {
@@ -330,14 +203,14 @@ impl DiskThread {
                 Some(last) if last + 1 < batch.len() => batch.split_off(last + 1),
                 _ => Vec::new(),
             };
-            self.persist_part(batch)?;
+            synced = self.persist_part(batch)?;
             batch.extend(rest);
         }
-        Ok(())
+        Ok(synced)
     }
 
-    fn persist_part(&mut self, batch: &mut Vec<Persist>) -> Result<(), Halted> {
-        if !batch.iter().all(|request| matches!(request, Persist::Append { .. } | Persist::RollLog)) {
+    fn persist_part(&mut self, batch: &mut Vec<Persist>) -> Result<Option<Synced>, Halted> {
+        if !batch.iter().all(is_logging) {
             self.flush_metadata()?;
         }
 
@@ -354,6 +227,16 @@ impl DiskThread {
         let total = batch.iter().map(bytes).sum();
         self.server.history.backlog.shrink(total);
         self.queue.space.on_written(total);
+
+        let queued = self.queue.len();
+        let synced = match batch.last() {
+            Some(&Persist::Append { zxid, .. }) if appends == batch.len() as u64 => {
+                let duration = Duration::from_micros(end.saturating_sub(start));
+                Some(Synced { count: batch.len(), bytes: total, last: zxid, duration, queued })
+            }
+            _ => None,
+        };
+
         batch.clear();
         self.note_synced();
         if done.contains(&Persisted::Healed) {
@@ -361,12 +244,12 @@ impl DiskThread {
             self.note_repair("repaired from the leader's snapshot; no longer degraded".into());
         }
         let mut events: Vec<CoreEvent> = done.into_iter().map(|d| CoreEvent::Input(Input::Persisted(d))).collect();
-        if self.queue.is_empty() {
+        if queued == 0 {
             self.core.put_and_work(&mut events);
         } else {
             self.core.put(&mut events);
         }
-        Ok(())
+        Ok(synced)
     }
 
     fn note_synced(&self) {
@@ -474,6 +357,7 @@ impl SyncObserver for SlowSyncs {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use oxkeeper_machine::sync::Mutex;
     use tracing::field::{Field, Visit};
     use tracing::span;
 
@@ -534,59 +418,5 @@ mod tests {
             "{logged}"
         );
         assert_eq!(metrics.core.slow_syncs.load(std::sync::atomic::Ordering::Relaxed), 1);
-    }
-    use oxkeeper_machine::time::Duration;
-
-    const LONG: Duration = Duration::from_secs(3600);
-
-    fn queue_of(requests: usize) -> DiskQueue {
-        let queue = DiskQueue::default();
-        queue.put(&mut vec![Persist::RollLog; requests], &mut VecDeque::new());
-        queue
-    }
-    fn batching(transactions_max: usize, delay: Duration, poll: Duration) -> Batching {
-        Batching { transactions_max, delay, poll }
-    }
-    fn taken(queue: &DiskQueue, batching: &Batching, synced: Instant) -> usize {
-        queue.take(batching, synced, &DiskMetrics::default()).map_or(0, |batch| batch.len())
-    }
-
-    #[test]
-    fn batch_without_delay_takes_the_queue_up_to_its_limit() {
-        let (queue, at_once) = (queue_of(5), batching(3, Duration::ZERO, Duration::ZERO));
-        assert_eq!([0; 2].map(|_| taken(&queue, &at_once, Instant::now())), [3, 2]);
-    }
-
-    #[test]
-    fn full_batch_or_stop_ends_the_delay() {
-        let (queue, delayed) = (queue_of(5), batching(3, LONG, LONG));
-        assert_eq!(taken(&queue, &delayed, Instant::now()), 3);
-        std::thread::scope(|scope| {
-            let rest = scope.spawn(|| taken(&queue, &delayed, Instant::now()));
-            queue.put(&mut vec![Persist::RollLog], &mut VecDeque::new());
-            assert_eq!(rest.join().unwrap(), 3, "a later request joins the batch");
-            let rest = scope.spawn(|| taken(&queue, &delayed, Instant::now()));
-            queue.put(&mut vec![Persist::RollLog], &mut VecDeque::new());
-            queue.stop();
-            assert_eq!(rest.join().unwrap(), 1);
-        });
-        assert!(queue.take(&delayed, Instant::now(), &DiskMetrics::default()).is_none());
-    }
-
-    #[test]
-    fn delay_ends_when_no_request_arrives() {
-        let start = Instant::now();
-        let poll = Duration::from_millis(20);
-        assert_eq!(taken(&queue_of(1), &batching(3, LONG, poll), start), 1);
-        assert!(start.elapsed() >= poll, "{:?}", start.elapsed());
-    }
-
-    #[test]
-    fn delay_counts_from_the_last_sync() {
-        let (synced, delay) = (Instant::now(), Duration::from_millis(30));
-        assert_eq!(taken(&queue_of(1), &batching(3, delay, LONG), synced), 1);
-        assert!(synced.elapsed() >= delay, "{:?}", synced.elapsed());
-        // The delay has passed, so the next batch does not wait.
-        assert_eq!(taken(&queue_of(1), &batching(3, delay, LONG), synced), 1);
     }
 }

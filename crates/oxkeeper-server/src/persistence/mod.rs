@@ -1,6 +1,8 @@
 //! Recovery, and the threads that write and verify the transaction log and snapshots.
 
+mod disk_queue;
 pub mod disk_thread;
+mod group_commit;
 mod history_file;
 mod metadata_thread;
 pub mod recovery;
