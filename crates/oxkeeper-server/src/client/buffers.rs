@@ -9,7 +9,7 @@ use super::io_thread::Buffers;
 use super::large_read::LargeRead;
 use super::port::ClientPort;
 use crate::shared::connection::handle::{ConnectionHandle, Notice};
-use crate::shared::memory::Buffered;
+use crate::shared::memory::{Buffered, MemoryState};
 use crate::shared::state::Waiting;
 use crate::util::lock::lock;
 use oxkeeper_machine::sync::Arc;
@@ -98,6 +98,10 @@ pub(super) fn identity_bytes(ids: &[Id]) -> usize {
     bytes.saturating_sub(SMALL_IDENTITIES_BYTES)
 }
 
+fn is_nearly_full(memory: &MemoryState) -> bool {
+    memory.buffers() > memory.buffers_max() / 4 * 3
+}
+
 impl Connection {
     /// Whether the client must read some of its output before it is served further.
     #[inline]
@@ -111,7 +115,9 @@ impl Connection {
     pub(super) fn needs_room(&self, port: &ClientPort, out: &[u8], start: usize) -> bool {
         let memory = &port.core.memory;
         let mut bytes = out.len() - start;
-        if !self.sender.splices.is_empty() && memory.are_buffers_above(2) {
+
+        // Slow readers can keep half of the limit in use, which must not delay every other client.
+        if !self.sender.splices.is_empty() && is_nearly_full(memory) {
             bytes += memory.held.cost(self.sender.splices.since(start));
         }
         bytes > SMALL_OUTPUT_BYTES
@@ -131,7 +137,7 @@ impl Connection {
 
             // The client gives up after two thirds of its timeout, and may have been idle for one third.
             let wait_max = u64::from(self.link.figures.timeout_ms.load(Relaxed).unsigned_abs()) * 1000 / 4;
-            if memory.buffers() <= memory.buffers_max() / 4 * 3 || waited >= wait_max {
+            if !is_nearly_full(memory) || waited >= wait_max {
                 return false;
             }
         }
@@ -146,11 +152,17 @@ impl Connection {
     #[inline]
     pub(super) fn note_progress(&mut self, port: &ClientPort, has_input_changed: bool) {
         let has_unsent = self.sender.waiting() > 0;
-        self.link.buffered.has_unsent.store(has_unsent, Relaxed);
+        let buffered = &self.link.buffered;
+        buffered.has_unsent.store(has_unsent, Relaxed);
 
-        let waits = self.stalled_since.is_some() || self.delayed_read.is_some() || self.is_reading_in_slices();
-        if std::mem::take(&mut self.sender.has_progressed) || !has_unsent && (has_input_changed || waits) {
-            self.link.buffered.progress_at.store(port.serving.clock.micros(), Relaxed);
+        let waits = self.has_whole_request() || self.stalled_since.is_some() || self.is_reading_in_slices();
+        let has_progressed = std::mem::take(&mut self.sender.has_progressed) || !has_unsent && has_input_changed;
+
+        if waits && !has_unsent {
+            // It may get no further turn until the wait ends.
+            buffered.progress_at.store(u64::MAX, Relaxed);
+        } else if has_progressed || buffered.progress_at.load(Relaxed) == u64::MAX {
+            buffered.progress_at.store(port.serving.clock.micros(), Relaxed);
         }
     }
 

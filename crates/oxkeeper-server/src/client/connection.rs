@@ -208,6 +208,11 @@ impl Connection {
         waits && self.pending.is_empty() && self.sender.waiting() == 0 && !self.peer_closed
     }
 
+    pub(super) fn has_whole_request(&self) -> bool {
+        let length = self.pending.first_chunk().map(|word| i32::from_be_bytes(*word).max(0) as usize);
+        length.is_some_and(|length| self.pending.len() >= 4 + length)
+    }
+
     fn process(&mut self, port: &ClientPort, scratch: &mut Buffers) -> Turn {
         if self.link.buffered.is_evicted.load(Relaxed) {
             self.drops_backlog = true;
@@ -490,11 +495,9 @@ impl Connection {
             Phase::Handshaking | Phase::Command | Phase::Closing => false,
             Phase::Fresh => true,
             Phase::Established => {
-                let whole = self
-                    .pending
-                    .first_chunk::<4>()
-                    .is_some_and(|w| self.pending.len() >= 4 + i32::from_be_bytes(*w).max(0) as usize);
-                !whole && self.protocol.oversized(&self.pending).is_none() && !port.serving.is_stopping()
+                !self.has_whole_request()
+                    && self.protocol.oversized(&self.pending).is_none()
+                    && !port.serving.is_stopping()
             }
         }
     }

@@ -20,6 +20,8 @@ use oxkeeper_types::{Millis, OpCode};
 const OWN_BYTES: usize = 512 << 10;
 /// The memory of a waiting read, apart from its request and its response.
 const READ_BYTES: usize = 256;
+/// The windows allow for at least this many copies of a write. A small response is held once, so it counts for less.
+const WRITE_COPIES: usize = 4;
 
 /// There is spare room while all connections together have less than this in flight. It is well below the limits that make
 /// other connections wait, and it bounds the data that their writes find ahead of them.
@@ -88,6 +90,10 @@ impl Connection {
         if let Some(stats) = port.path_stats.get() {
             stats.record(op, body);
         }
+        if bytes <= SMALL_OUTPUT_BYTES {
+            bytes /= WRITE_COPIES;
+        }
+
         let in_core = InCore { xid, op: op.number(), since: now, large_bytes: 0 };
         self.submitted(port, in_core, READ_BYTES + frame_bytes + bytes);
         scratch.submitted.push(Event::Read(Box::new(read)).into());

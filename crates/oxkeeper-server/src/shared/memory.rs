@@ -213,7 +213,7 @@ pub(crate) struct Buffered {
     shared: AtomicUsize,
     /// Since when it has held any, in microseconds.
     since: AtomicU64,
-    /// When the client last made progress, in microseconds.
+    /// When the client last made progress, in microseconds. The maximum while it waits for the server.
     pub progress_at: AtomicU64,
     pub has_unsent: AtomicBool,
     pub socket: Mutex<Weak<TcpStream>>,

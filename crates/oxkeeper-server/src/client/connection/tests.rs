@@ -92,3 +92,17 @@ fn a_client_that_leaves_before_its_session_is_established_is_closed() {
     it.client.shutdown(std::net::Shutdown::Both).unwrap();
     assert_eq!(it.turn_after_input(), Turn::Closed);
 }
+
+#[test]
+fn only_an_unfinished_request_makes_a_client_stuck() {
+    const CLOSE_SESSION: [u8; 12] = [0, 0, 0, 8, 0, 0, 0, 1, 255, 255, 255, 245];
+    const MUCH_LATER: u64 = u64::MAX / 2;
+
+    for (input, is_stuck) in [(&CLOSE_SESSION[..], false), (&CLOSE_SESSION[..8], true)] {
+        let mut it = Fixture::responded();
+        it.connection.pending = input.to_vec();
+
+        it.connection.note_progress(&it.port, true);
+        assert_eq!(it.connection.link.buffered.is_stuck(MUCH_LATER), is_stuck);
+    }
+}
