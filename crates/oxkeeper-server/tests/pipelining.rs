@@ -177,3 +177,16 @@ fn large_writes_fill_the_spare_room_while_others_keep_their_own() {
     (0..28).for_each(|_| drop(receive(&mut bulk, 1, 0)));
     (0..200).for_each(|n| drop(receive(&mut other, 1 + n % 2, 0)));
 }
+
+#[test]
+fn a_bulk_writer_leaves_room_for_the_large_reads_of_others() {
+    let (fixture, mut bulk) = Fixture::start(&vec![0; 20_000]);
+    let mut other = fixture.server.client();
+    let _shut = fixture.gate.shut();
+
+    bulk.send(&set(1, "/a", &vec![0; 300_000]).repeat(28));
+    eventually("8 MiB to be in flight", || fixture.in_flight() == 28);
+
+    other.send(&[set(1, "/a", b""), get(2, "/a", false)].concat().repeat(20));
+    eventually("the other client's writes to be in flight", || fixture.in_flight() == 48);
+}

@@ -288,3 +288,16 @@ def test_limits_of_one_session(scope):
     equal(client.run([put("/a", 1), delete("/b"), ephemeral("/c"), create("/d"), ephemeral("/e")]), [0] * 4 + [QUOTA_EXCEEDED])
     equal(client.run(map(watch, ("/a", "/c", "/d", "/", "/a"))), [0, 0, 0, QUOTA_EXCEEDED, 0])
     equal(Pipeline(leader).run([ephemeral("/e"), watch("/")]), [0, 0])
+
+
+def test_pipelined_reads_of_a_new_node_stay_within_the_limit(scope):
+    server = Server(scope, LIMITED).start().ready()
+    client = Pipeline(server)
+
+    # The first read takes several slices, and together the responses exceed the limit.
+    reads = [wire.multi(wire.MULTI_READ, [wire.get_data("/z")] * parts) for parts in [30] + [15] * 700]
+    with concurrent.futures.ThreadPoolExecutor() as pool:
+        pool.submit(client.send, [create("/z", 14_000), *reads])
+        equal({client.result() for _ in range(1 + len(reads))}, {0})
+
+    check_peak(server)

@@ -115,9 +115,7 @@ impl Connection {
     pub(super) fn needs_room(&self, port: &ClientPort, out: &[u8], start: usize) -> bool {
         let memory = &port.core.memory;
         let mut bytes = out.len() - start;
-
-        // Slow readers can keep half of the limit in use, which must not delay every other client.
-        if !self.sender.splices.is_empty() && is_nearly_full(memory) {
+        if !self.sender.splices.is_empty() && memory.are_buffers_above(2) {
             bytes += memory.held.cost(self.sender.splices.since(start));
         }
         bytes > SMALL_OUTPUT_BYTES

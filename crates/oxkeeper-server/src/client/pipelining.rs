@@ -11,6 +11,8 @@ use super::protocol::Request;
 use crate::shared::connection::order::{CONNECTION_BYTES_MAX, InCore};
 use crate::shared::memory::Window;
 use oxkeeper_machine::sync::atomic::Ordering::Relaxed;
+use oxkeeper_proto::client::{MultiOp, read_multi_op};
+use oxkeeper_proto::jute::Reader;
 use oxkeeper_replica::read::ReadRequest;
 use oxkeeper_replica::read::pipelined::PipelinedRead;
 use oxkeeper_replica::{Event, Mode, Submitted};
@@ -32,6 +34,13 @@ fn spare_bytes(port: &ClientPort) -> usize {
 
 fn has_spare_room(port: &ClientPort) -> bool {
     port.core.memory.in_flight.load(Relaxed) < spare_bytes(port)
+}
+
+/// Counts the getData parts of a multiRead, up to the first part that ZooKeeper does not know.
+fn values_requested(body: &[u8]) -> usize {
+    let mut reader = Reader::unbounded(body);
+    let parts = std::iter::from_fn(|| read_multi_op(&mut reader).ok().flatten());
+    parts.filter(|part| matches!(part, MultiOp::GetData(_))).count()
 }
 
 impl Connection {
@@ -75,12 +84,19 @@ impl Connection {
 
         let estimate = read.estimate(&port.serving.handover.read(), &port.serving.options);
         let mut bytes = estimate.unwrap_or(usize::MAX);
+        if op == OpCode::MultiRead {
+            // The writes in flight may create or enlarge each node. Larger values are shared.
+            let value_bytes = self.sender.order.write_bytes_max().min(SMALL_OUTPUT_BYTES);
+            bytes = bytes.max(value_bytes * values_requested(body));
+        }
+
         if bytes > SMALL_OUTPUT_BYTES {
-            if !has_spare_room(port) || port.core.memory.are_buffers_above(2) {
+            let has_room = bytes <= OWN_BYTES.saturating_sub(self.sender.order.bytes()) || has_spare_room(port);
+            if !has_room || port.core.memory.are_buffers_above(2) {
                 return false;
             }
             // One huge read must not fill the window of all other connections.
-            bytes = bytes.min(spare_bytes(port) / 2);
+            bytes = bytes.min(OWN_BYTES.max(spare_bytes(port) / 2));
         }
 
         // The estimate may have taken a trial run.

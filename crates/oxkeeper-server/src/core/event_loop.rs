@@ -301,6 +301,9 @@ impl<R: CoreReplica + 'static> EventLoop<R> {
         let applied = state.tree.last_processed();
         self.deliver(locked.micros);
         drop(state);
+        if self.share.queue.memory.held.on_tree_changed() {
+            self.share.port.evict_if_short();
+        }
         self.probe.applied(locked, applied, &self.effects.io, &self.links);
         if let Some(audit) = &self.share.audit {
             audit.put(now.wall, &mut self.effects.io.audited);

@@ -32,19 +32,49 @@ enum Output {
 }
 
 impl Output {
+    /// Its private memory, once it is complete.
+    fn bytes(&self) -> usize {
+        match self {
+            Output::Frame { bytes, .. } => bytes.capacity(),
+            Output::Read(served) => match &served.response {
+                Response::Complete { frame, .. } => frame.capacity(),
+                Response::Sliced { .. } => 0,
+            },
+        }
+    }
+
     fn is_complete(&self) -> bool {
         !matches!(self, Output::Read(served) if matches!(served.response, Response::Sliced { .. }))
     }
 }
 
-#[derive(Default)]
 struct Backlog {
+    link: Arc<ConnectionHandle>,
+    /// The sum of [`Output::bytes`] after the first output.
+    bytes: usize,
     /// The first is a sliced read.
     outputs: VecDeque<Output>,
     /// When that read became the first, in microseconds.
     since: u64,
     /// One for each sliced read.
     views: VecDeque<ViewGuard>,
+}
+
+impl Backlog {
+    /// An evicted connection gets no more output: its next slice discards the backlog.
+    fn push(&mut self, port: &ClientPort, output: Output) {
+        if !self.link.buffered.is_evicted.load(Relaxed) {
+            self.set_bytes(port, self.bytes + output.bytes());
+            self.outputs.push_back(output);
+        }
+    }
+
+    fn set_bytes(&mut self, port: &ClientPort, bytes: usize) {
+        self.bytes = bytes;
+        if self.link.buffered.set_backlog(&port.core.memory, bytes, || port.serving.clock.micros()) {
+            port.evict_if_short();
+        }
+    }
 }
 
 pub(super) struct Outboxes {
@@ -96,7 +126,7 @@ impl Outboxes {
 
         let frame = &out.frames[delivery.range.clone()];
         match self.backlogs.get_mut(&conn) {
-            Some(backlog) => backlog.outputs.push_back(Output::Frame { bytes: frame.to_vec(), is_reply }),
+            Some(backlog) => backlog.push(&self.port, Output::Frame { bytes: frame.to_vec(), is_reply }),
             None => fill(&self.port, link, dirty, |waiting, _| append_frame(link, waiting, frame, is_reply)),
         }
     }
@@ -108,12 +138,13 @@ impl Outboxes {
         if let Response::Sliced { view, .. } = served.response {
             let backlog = self.backlogs.entry(conn).or_insert_with(|| {
                 self.turns.push_back(conn);
-                Backlog { since: self.port.serving.clock.micros(), ..Backlog::default() }
+                let since = self.port.serving.clock.micros();
+                Backlog { link: link.clone(), bytes: 0, outputs: VecDeque::new(), since, views: VecDeque::new() }
             });
             backlog.views.push_back(self.port.views.pin_id(view));
-            backlog.outputs.push_back(Output::Read(Box::new(served)));
+            backlog.push(&self.port, Output::Read(Box::new(served)));
         } else if let Some(backlog) = self.backlogs.get_mut(&conn) {
-            backlog.outputs.push_back(Output::Read(Box::new(served)));
+            backlog.push(&self.port, Output::Read(Box::new(served)));
         } else {
             self.metrics.record(&self.port, link, &served);
             fill(&self.port, link, dirty, |waiting, reads| append_read(link, waiting, reads, served));
@@ -128,7 +159,10 @@ impl Outboxes {
     pub fn run_slice(&mut self, links: &mut Connections, namespaces: &mut Namespaces, dirty: &mut Dirty) {
         let Some(conn) = self.turns.pop_front() else { return };
         let mut backlog = self.backlogs.remove(&conn).expect("each turn has a backlog");
-        let Some(link) = links.get(&conn) else { return };
+        let Some(link) = links.get(&conn).filter(|link| !link.buffered.is_evicted.load(Relaxed)) else {
+            links.remove(&conn);
+            return backlog.set_bytes(&self.port, 0);
+        };
         let Some(Output::Read(served)) = backlog.outputs.front_mut() else {
             unreachable!("a backlog begins with a read")
         };
@@ -158,7 +192,7 @@ impl Outboxes {
                 link.outbox.put(|waiting| waiting.notices.push(Notice::Close(CloseReason::NotServing)));
                 dirty[link.thread].push(conn);
                 links.remove(&conn);
-                return;
+                return backlog.set_bytes(&self.port, 0);
             }
         }
 
@@ -180,6 +214,9 @@ impl Outboxes {
                 self.metrics.record(&self.port, link, served);
             }
         }
+
+        let flushed: usize = backlog.outputs.range(1..count).map(Output::bytes).sum();
+        backlog.set_bytes(&self.port, backlog.bytes - flushed);
 
         fill(&self.port, link, dirty, |waiting, reads| {
             for output in backlog.outputs.drain(..count) {

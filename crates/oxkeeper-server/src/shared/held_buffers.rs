@@ -1,7 +1,6 @@
-//! Counts the shared buffers that unsent responses hold, each once.
+//! Counts the shared buffers that only unsent responses keep alive, each once.
 //!
-//! A buffer counts even while the tree still has it. A write can then replace it at any time, without exceeding the limit
-//! and without disconnecting its readers.
+//! A buffer that the tree still has takes no further memory, however slowly its clients read.
 
 use crate::util::lock::lock;
 use oxkeeper_machine::sync::atomic::{AtomicUsize, Ordering::Relaxed};
@@ -9,17 +8,33 @@ use oxkeeper_machine::sync::{Arc, Mutex};
 use oxkeeper_proto::splice::SharedBytes;
 use std::collections::BTreeMap;
 
+/// How many buffers [`HeldBuffers::on_tree_changed`] visits per call, on average.
+const VISITS_PER_CHANGE: usize = 256;
+
 #[derive(Debug, Default)]
 pub(crate) struct HeldBuffers {
-    /// The number of holds, by the buffer's address.
-    holds: Mutex<BTreeMap<usize, usize>>,
+    table: Mutex<Table>,
     bytes: AtomicUsize,
 }
 
-/// Keeps a buffer counted until it is dropped.
+#[derive(Debug, Default)]
+struct Table {
+    by_address: BTreeMap<usize, Held>,
+    unused_visits: usize,
+}
+
+#[derive(Debug)]
+struct Held {
+    buffer: SharedBytes,
+    holds: usize,
+    /// Its part of [`HeldBuffers::bytes`].
+    counted: usize,
+}
+
+/// Accompanies one unsent response's reference to a buffer.
 #[derive(Debug)]
 pub(crate) struct Hold {
-    buffer: SharedBytes,
+    address: usize,
     all: Arc<HeldBuffers>,
 }
 
@@ -33,32 +48,59 @@ impl HeldBuffers {
         self.bytes.load(Relaxed)
     }
 
-    /// What holding these buffers would add at most.
+    /// What holding these buffers would add, if the tree then dropped them.
     pub fn cost<'a>(&self, buffers: impl Iterator<Item = &'a SharedBytes>) -> usize {
-        let holds = lock(&self.holds);
-        buffers.filter(|buffer| !holds.contains_key(&address(buffer))).map(|buffer| buffer.capacity()).sum()
+        let table = lock(&self.table);
+        buffers.filter(|buffer| !table.by_address.contains_key(&address(buffer))).map(|buffer| buffer.capacity()).sum()
     }
 
     pub fn hold(self: &Arc<Self>, buffer: &SharedBytes) -> Hold {
-        let mut holds = lock(&self.holds);
-        let count = holds.entry(address(buffer)).or_default();
-        *count += 1;
-        if *count == 1 {
-            self.bytes.fetch_add(buffer.capacity(), Relaxed);
+        let address = address(buffer);
+        let mut table = lock(&self.table);
+        let held =
+            table.by_address.entry(address).or_insert_with(|| Held { buffer: buffer.clone(), holds: 0, counted: 0 });
+
+        held.holds += 1;
+        self.recount(held);
+
+        Hold { address, all: self.clone() }
+    }
+
+    /// Finds the buffers that the tree has dropped. Returns whether the count has grown.
+    pub fn on_tree_changed(&self) -> bool {
+        let mut table = lock(&self.table);
+        table.unused_visits += VISITS_PER_CHANGE;
+        if table.unused_visits < table.by_address.len() {
+            return false;
         }
 
-        Hold { buffer: buffer.clone(), all: self.clone() }
+        let before = self.bytes();
+        table.unused_visits = 0;
+        table.by_address.values_mut().for_each(|held| self.recount(held));
+        self.bytes() > before
+    }
+
+    fn recount(&self, held: &mut Held) {
+        // The table has a reference too.
+        let has_other_owner = SharedBytes::strong_count(&held.buffer) > held.holds + 1;
+        let counted = if has_other_owner { 0 } else { held.buffer.capacity() };
+
+        if counted != held.counted {
+            self.bytes.fetch_add(counted.wrapping_sub(held.counted), Relaxed);
+            held.counted = counted;
+        }
     }
 }
 
 impl Drop for Hold {
     fn drop(&mut self) {
-        let mut holds = lock(&self.all.holds);
-        let count = holds.get_mut(&address(&self.buffer)).expect("each hold is counted");
-        *count -= 1;
-        if *count == 0 {
-            holds.remove(&address(&self.buffer));
-            self.all.bytes.fetch_sub(self.buffer.capacity(), Relaxed);
+        let mut table = lock(&self.all.table);
+        let held = table.by_address.get_mut(&self.address).expect("each hold is counted");
+
+        held.holds -= 1;
+        if held.holds == 0 {
+            self.all.bytes.fetch_sub(held.counted, Relaxed);
+            table.by_address.remove(&self.address);
         }
     }
 }
@@ -68,15 +110,21 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_buffer_counts_once_until_its_last_hold_ends() {
+    fn a_buffer_counts_once_from_leaving_the_tree_until_its_last_hold_ends() {
         let all = Arc::new(HeldBuffers::default());
-        let value = SharedBytes::new(vec![0; 100]);
+        let in_tree = SharedBytes::new(vec![0; 100]);
         let other = SharedBytes::new(vec![0; 7]);
-        let first = all.hold(&value);
-        let second = all.hold(&value);
-        assert_eq!((all.bytes(), all.cost([&value, &other].into_iter())), (100, 7));
 
-        drop((value, first));
+        let first = (in_tree.clone(), all.hold(&in_tree));
+        let second = (in_tree.clone(), all.hold(&in_tree));
+        assert!(!all.on_tree_changed());
+        assert_eq!((all.bytes(), all.cost([&in_tree, &other].into_iter())), (0, 7));
+
+        drop(in_tree);
+        assert!(all.on_tree_changed());
+        assert_eq!(all.bytes(), 100);
+
+        drop(first);
         assert_eq!(all.bytes(), 100);
 
         drop(second);

@@ -209,6 +209,8 @@ pub(crate) struct Buffered {
     own: AtomicUsize,
     /// Set under the outbox's lock.
     outbox: AtomicUsize,
+    /// Output that the core withholds until a sliced read is complete.
+    backlog: AtomicUsize,
     /// The full size of the shared buffers in its unsent output, which [`HeldBuffers`] counts.
     shared: AtomicUsize,
     /// Since when it has held any, in microseconds.
@@ -223,7 +225,7 @@ pub(crate) struct Buffered {
 impl Buffered {
     /// The most that closing the connection frees.
     pub fn bytes(&self) -> usize {
-        self.own.load(Relaxed) + self.outbox.load(Relaxed) + self.shared.load(Relaxed)
+        self.own.load(Relaxed) + self.outbox.load(Relaxed) + self.backlog.load(Relaxed) + self.shared.load(Relaxed)
     }
 
     pub fn is_stuck(&self, now: u64) -> bool {
@@ -262,6 +264,10 @@ impl Buffered {
         let before = self.shared.load(Relaxed);
         self.shared.store(bytes, Relaxed);
         bytes > before
+    }
+
+    pub fn set_backlog(&self, memory: &MemoryState, bytes: usize, now: impl FnOnce() -> u64) -> bool {
+        self.set(&self.backlog, memory, bytes, now)
     }
 
     pub fn set_outbox(&self, memory: &MemoryState, bytes: usize, now: impl FnOnce() -> u64) -> bool {

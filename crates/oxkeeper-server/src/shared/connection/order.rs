@@ -44,6 +44,8 @@ pub struct Order {
     in_core: VecDeque<(InCore, u32)>,
     bytes: usize,
     reads: usize,
+    /// No write in flight is larger.
+    write_bytes_max: usize,
 }
 
 /// A connection submits nothing further while this much is in flight, even on an idle server.
@@ -72,7 +74,13 @@ impl Order {
         assert!(self.in_core.len() < CONNECTION_REQUESTS_MAX, "{} requests in the core", self.in_core.len());
         self.in_core.push_back((request, u32::try_from(bytes).expect("frames are below 2 GiB")));
         self.bytes += bytes;
-        self.reads += usize::from(request.is_read());
+        if request.is_read() {
+            self.reads += 1;
+        } else if self.writes() == 1 {
+            self.write_bytes_max = bytes;
+        } else {
+            self.write_bytes_max = self.write_bytes_max.max(bytes);
+        }
     }
     /// Removes the oldest request, to which the core has responded.
     pub fn answered(&mut self) -> InCore {
@@ -91,6 +99,9 @@ impl Order {
     /// How many of them are writes, syncs or the handshake.
     pub(crate) fn writes(&self) -> usize {
         self.in_core.len() - self.reads
+    }
+    pub(crate) fn write_bytes_max(&self) -> usize {
+        self.write_bytes_max.min(self.bytes)
     }
     pub(crate) fn has_reads(&self) -> bool {
         self.reads > 0

@@ -140,7 +140,7 @@ mod tests {
             unsent.push(b"a".to_vec());
             unsent.push_spliced(b"bcde", splices);
             unsent.push(b"f".to_vec());
-            assert_eq!((unsent.count(&held).shared, held.bytes()), (9, 3));
+            assert_eq!((unsent.count(&held).shared, held.bytes()), (9, 0));
 
             for expected in EXPECTED.chunks(step) {
                 assert_eq!(Vec::from_iter(unsent.front(step).iter().flat_map(|slice| slice.to_vec())), expected);
