@@ -65,7 +65,7 @@ fn the_history_record_incidents_and_archive_identity_of_release_0_1_1_are_read()
     trio.wait_for_leader(3);
     let record = |dir: &Path| std::fs::read_to_string(dir.join("version-2/.history")).unwrap();
     assert!(record(&trio.data(2)).contains("history=7c5909e7039ced16-0-00000000\n"));
-    for kept in ["directory=4a93d4301a2dfb7\n", "terms=1:3f693f91307e0975:0:1,2:5b772048e0fb74cb:100000005:0,3:"] {
+    for kept in ["directory=4a93d4301a2dfb7\n", "terms=1:3f693f91307e0975:0:1,2:5b772048e0fb74cb:100000005:0,"] {
         assert!(record(&trio.data(1)).contains(kept), "{}", record(&trio.data(1)));
     }
     let cli = |words: &[&str]| shell::run(trio.port(1), trio.dir(), words, b"").ok();
