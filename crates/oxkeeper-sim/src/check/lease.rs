@@ -39,6 +39,8 @@ pub(super) struct LeaseView {
     /// Each session's last activity on each learner.
     activity: BTreeMap<SessionId, BTreeMap<HolderId, Millis>>,
     ticked_at: Option<Millis>,
+    /// The leader has used the last zxid of its epoch.
+    pub is_exhausted: bool,
     /// When the leader last had a reason to expire nothing.
     pub blocked_at: Option<Millis>,
 }

@@ -143,6 +143,7 @@ pub struct Checks {
     last_acks: BTreeMap<usize, Zxid>,
     /// `None` disables ExpiryWithoutQuorum.
     fixed_membership: Option<Ensemble>,
+    counter_max: Option<u32>,
     pub counts: Counts,
     /// Further counts, by their names in [`crate::coverage`]. [`Counts`] is released and cannot grow.
     pub(crate) named_counts: BTreeMap<&'static str, u64>,
@@ -273,6 +274,7 @@ impl Checks {
             conditions: told::Conditions::default(),
             last_acks: BTreeMap::new(),
             fixed_membership: lease::fixed_membership(options),
+            counter_max: options.counter_max(),
             counts: Counts::default(),
             named_counts: BTreeMap::new(),
         }

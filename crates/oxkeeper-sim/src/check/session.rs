@@ -211,6 +211,8 @@ impl Checks {
     pub(super) fn on_broadcast(&mut self, h: usize, txn: &Bytes) {
         let Ok(TxnEntry { header, txn, .. }) = TxnEntry::read(txn) else { return };
         let (session, now) = (header.session, self.millis(h));
+        self.session_views[h].leases.is_exhausted = Some(header.zxid.counter()) == self.counter_max;
+
         match txn {
             Txn::CloseSession { .. } => {
                 if header.cxid == 0 {
@@ -261,7 +263,8 @@ impl Checks {
         let grace = self.grace();
         let view = &self.session_views[h];
         // After an outage, the leader waits for the other learners' reports.
-        let may_expire = leads && view.leases.blocked_at.is_none_or(|at| now > at + grace + grace);
+        let has_reports = view.leases.blocked_at.is_none_or(|at| now > at + grace + grace);
+        let may_expire = leads && has_reports && !view.leases.is_exhausted;
         let Some(since) = view.tracking_since.filter(|_| may_expire && now >= view.next_check_at) else { return };
 
         self.allow_renewals_by_txns(h, running.applied.0, Zxid(i64::MAX));
