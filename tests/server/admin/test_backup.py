@@ -26,6 +26,13 @@ def history(server):
     return next(line for line in (server.files / ".history").read_text().splitlines() if line.startswith("history="))
 
 
+def move_files(server):
+    """Waits for the background update after a log roll, which would fail without the directory."""
+    newest = max(int(log.suffix[1:], 16) for log in server.files.glob("log.*"))
+    wait("the newest log in .history", lambda: f"\nlog={newest:x}:" in (server.files / ".history").read_text())
+    server.files.rename(server.dir / "moved")
+
+
 def test_restore_is_durable(scope):
     for method in ("", "gz", "snappy"):
         server = Server(scope, f"snapshot.compression.method={method}", f"dataLogDir={scope.dir}/logs{method}")
@@ -56,7 +63,8 @@ def test_restore_after_the_files_were_moved(scope):
     epoch = int((servers[0].files / "currentEpoch").read_text())
     cluster = history(servers[0]).split("-")[0]
     for server in servers:
-        server.files.rename(server.dir / "moved")
+        wait("the last write in a new log", lambda server=server: (server.files / f"log.{epoch:x}00000001").exists())
+        move_files(server)
     servers[0].files.touch()
     servers[0].restore(snapshot).expect(500, str(servers[0].files))
     servers[0].files.unlink()
@@ -72,7 +80,7 @@ def test_voters_agree_on_the_restored_history(scope):
     snapshot, histories = backup_then_write(servers[0]), []
     for is_moved in (False, True):
         if is_moved:
-            servers[1].files.rename(servers[1].dir / "moved")
+            move_files(servers[1])
         for server in servers:
             server.restore(snapshot).expect(200)
         equal([content(server) for server in servers], [["/kept"]] * 2)
