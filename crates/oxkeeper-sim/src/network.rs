@@ -192,6 +192,10 @@ impl Network {
         self.dead_election_links().any(|conn| conn.closed != [true; 2])
     }
 
+    pub(crate) fn is_dead(&self, key: ConnKey) -> bool {
+        self.conns.get(&key).is_some_and(|conn| conn.pipes.iter().any(|pipe| pipe.is_dead))
+    }
+
     /// Heals the network, and retransmits at once.
     pub(crate) fn restore(&mut self, now: u64) {
         for pipe in self.conns.values_mut().flat_map(|conn| &mut conn.pipes) {

@@ -102,7 +102,9 @@ impl World {
 
     /// Undisturbed: `fault` causes no election and closes no connection.
     fn expect_undisturbed(&mut self, counter: &'static str, fault: impl FnOnce(&mut World)) {
-        let clients = self.connected_clients();
+        // An idle client may not have noticed that an earlier fault has broken its connection.
+        let mut clients = self.connected_clients();
+        clients.retain(|(_, (key, _))| !self.net.is_dead(*key));
         let leaders = self.check.counts.leaders;
 
         fault(self);
