@@ -356,9 +356,12 @@ fn servers_with_an_outdated_membership_start_a_history_of_their_own() {
         ensemble.kill(&[1]);
     }
     sh(ensemble.dir(), "mv correct.cfg zoo1.cfg");
-    ensemble.start(&[1, 2, 3]);
-    ensemble.wait_for_log(1, "oxkeeper resolve --discard");
+
+    // After their crash, only both together show that "/late" was committed.
+    ensemble.start(&[2, 3]);
     ensemble.wait_for_leader(2);
+    ensemble.start(&[1]);
+    ensemble.wait_for_log(1, "oxkeeper resolve --discard");
     assert_eq!(nodes(&ensemble.client(2)), ["/early", "/late"]);
 }
 

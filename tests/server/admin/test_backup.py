@@ -26,10 +26,14 @@ def history(server):
     return next(line for line in (server.files / ".history").read_text().splitlines() if line.startswith("history="))
 
 
-def move_files(server):
-    """Waits for the background update after a log roll, which would fail without the directory."""
+def await_metadata(server):
+    """A new log is recorded in the background."""
     newest = max(int(log.suffix[1:], 16) for log in server.files.glob("log.*"))
     wait("the newest log in .history", lambda: f"\nlog={newest:x}:" in (server.files / ".history").read_text())
+
+
+def move_files(server):
+    await_metadata(server)
     server.files.rename(server.dir / "moved")
 
 
@@ -93,6 +97,7 @@ def test_voters_agree_on_the_restored_history(scope):
 def test_bad_uploads_change_nothing(scope):
     server = Server(scope).start().ready()
     good, client = backup_then_write(server), server.client()
+    await_metadata(server)
     files = sorted(server.files.iterdir())
     bad = [good[:length] for length in (0, 3, 16, 1000, *range(-70, 0))] + [good + b"x", gzip.compress(good)[:-4]]
     bad += [good[:at] + bytes([good[at] ^ 0x40]) + good[at + 1 :] for at in (*range(0, 120, 4), 9000, -20, -40)]
