@@ -135,7 +135,7 @@ impl World {
                     }
                     Control::Established { conn, session, timeout } => {
                         check.on_connection_established(h, conn, session, timeout);
-                        check.on_established(h, session);
+                        check.on_established(h, conn, session);
                         if running.mode != Mode::ReadOnly {
                             check.on_local_established(h, conn, session, timeout);
                         }

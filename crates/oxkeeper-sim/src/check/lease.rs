@@ -86,11 +86,13 @@ impl Checks {
     pub(crate) fn on_lease_observation(&mut self, h: usize, seen: LeaseObservation) {
         let now = self.millis(h);
         let view = &mut self.session_views[h];
+        // A learner with a faster clock overestimates the leader's, but knows nothing of the future.
+        let past = |age: Millis| now.min(now - age);
 
         match seen {
             LeaseObservation::Heard(server) => advance(&mut view.leases.heard, server, now),
-            LeaseObservation::Followed { server, age } => advance(&mut view.leases.followed, server, now - age),
-            LeaseObservation::Report { holder, age } => advance(&mut view.leases.reported, holder, now - age),
+            LeaseObservation::Followed { server, age } => advance(&mut view.leases.followed, server, past(age)),
+            LeaseObservation::Report { holder, age } => advance(&mut view.leases.reported, holder, past(age)),
             LeaseObservation::Activity { holder, sessions } => {
                 for (session, idle) in sessions {
                     advance(view.leases.activity.entry(session).or_default(), holder, now - idle);

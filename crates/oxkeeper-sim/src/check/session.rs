@@ -26,7 +26,9 @@ pub enum SessionActivity {
     OfClients(Vec<SessionId>),
     /// Activity reported by a learner.
     OfLearner(Vec<SessionId>),
-    /// A client requests to resume the session, or a held request is replayed. The server may renew the session.
+    /// A client requests to resume the session, on this connection or else through a learner.
+    Handshake(SessionId, Option<ConnId>),
+    /// A handshake ends, or a held request is replayed. The server may renew the session.
     Resumed(SessionId),
     Disconnected(ConnId),
     /// A tick, at which the replica checks for expiry.
@@ -41,14 +43,14 @@ impl SessionActivity {
                 Input::Submit(request) => Some(SessionActivity::OfClients(vec![request.session])),
                 Input::Disconnected { conn } => Some(SessionActivity::Disconnected(*conn)),
                 Input::Tick => Some(SessionActivity::Looks),
-                Input::Connect { request, .. } => Some(SessionActivity::Resumed(request.session)),
+                Input::Connect { conn, request } => Some(SessionActivity::Handshake(request.session, Some(*conn))),
                 _ => None,
             };
         };
         match packet {
             Packet::Request { .. } if is_transfer_packet(packet) => None,
             Packet::Request { request, .. } => Some(SessionActivity::OfLearner(vec![request.session])),
-            Packet::Revalidate(Revalidate::Ask { session, .. }) => Some(SessionActivity::OfLearner(vec![*session])),
+            Packet::Revalidate(Revalidate::Ask { session, .. }) => Some(SessionActivity::Handshake(*session, None)),
             Packet::Ping { touched: Some(touched), .. } => {
                 Some(SessionActivity::OfLearner(touched.iter().map(|touch| touch.session).collect()))
             }
@@ -73,6 +75,8 @@ pub(super) struct SessionView {
     pub(super) tracking_since: Option<Millis>,
     heard: BTreeMap<SessionId, LastActivity>,
     pub(super) leases: super::lease::LeaseView,
+    /// The handshakes that wait for this server, as in [`SessionActivity::Handshake`].
+    handshakes: Vec<(SessionId, Option<ConnId>)>,
     /// Sessions whose close it has proposed.
     closing: BTreeSet<SessionId>,
     /// The current step is a tick.
@@ -89,6 +93,14 @@ impl SessionView {
     pub(super) fn allow_renewal(&mut self, session: SessionId, at: Millis) {
         let heard = self.heard.entry(session).or_default();
         heard.possible = heard.possible.max(Some(at));
+    }
+
+    /// Ends the oldest such handshake, which may have renewed its session until now.
+    fn end_handshake(&mut self, now: Millis, matches: impl Fn(&(SessionId, Option<ConnId>)) -> bool) {
+        if let Some(at) = self.handshakes.iter().position(matches) {
+            let (session, _) = self.handshakes.remove(at);
+            self.allow_renewal(session, now);
+        }
     }
 }
 
@@ -140,13 +152,21 @@ impl Checks {
     }
 
     /// A server accepts a client's session, which promises it a full timeout.
-    pub fn on_established(&mut self, h: usize, session: SessionId) {
+    pub fn on_established(&mut self, h: usize, conn: ConnId, session: SessionId) {
+        self.end_handshake_of(h, conn);
         self.on_session_activity(h, SessionActivity::Resumed(session));
         self.session_views[h].served.insert(session);
     }
 
+    fn end_handshake_of(&mut self, h: usize, conn: ConnId) {
+        let now = self.millis(h);
+        self.session_views[h].end_handshake(now, |(_, waiting)| *waiting == Some(conn));
+    }
+
     /// A leader accepts a learner's handshake. It may have renewed the session while the handshake waited.
     pub(super) fn on_revalidated(&mut self, h: usize, session: SessionId) {
+        let now = self.millis(h);
+        self.session_views[h].end_handshake(now, |waiting| *waiting == (session, None));
         self.on_session_activity(h, SessionActivity::Resumed(session));
     }
 
@@ -189,7 +209,19 @@ impl Checks {
                     }
                 }
             }
-            SessionActivity::Disconnected(conn) => self.on_connection_closed(h, conn, None),
+            SessionActivity::Handshake(session, conn) => {
+                if !self.is_local(session) {
+                    self.session_views[h].handshakes.push((session, conn));
+                }
+                match conn {
+                    Some(_) => self.on_session_activity(h, SessionActivity::Resumed(session)),
+                    None => self.on_session_activity(h, SessionActivity::OfLearner(vec![session])),
+                }
+            }
+            SessionActivity::Disconnected(conn) => {
+                self.end_handshake_of(h, conn);
+                self.on_connection_closed(h, conn, None);
+            }
             SessionActivity::Looks => self.session_views[h].has_ticked = true,
             SessionActivity::Resumed(session) => {
                 self.session_views[h].heard.entry(session).or_default().possible = Some(now)
@@ -270,6 +302,9 @@ impl Checks {
         self.allow_renewals_by_txns(h, running.applied.0, Zxid(i64::MAX));
         let view = &mut self.session_views[h];
         view.next_check_at = now + grace;
+        for (session, _) in view.handshakes.clone() {
+            view.allow_renewal(session, now);
+        }
 
         let slack = Millis(2 * TOUCH_DELAY_MS_MAX);
         let mut overdue = None;
