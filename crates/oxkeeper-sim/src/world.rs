@@ -119,6 +119,8 @@ pub struct World {
     steps_here: u64,
     /// Faults are over: nothing may fail from here on.
     pub healed: bool,
+    /// Quorum links whose learner takes its leader for release 0.1.0, which accepts no lease connections.
+    pub(crate) links_without_status: Vec<ConnKey>,
     /// The learner and the leader of [`Fault::LeaderLeavesHalf`]. The leader dies when the learner installs a snapshot.
     pub(crate) snapshot_abort: Option<(usize, usize)>,
     /// The third voter, which is partitioned until then.
@@ -167,6 +169,7 @@ impl World {
             numbers: 0,
             steps_here: 0,
             healed: false,
+            links_without_status: Vec::new(),
             snapshot_abort: None,
             alone: None,
             died: false,

@@ -79,7 +79,7 @@ fn advance<K: Ord>(times: &mut BTreeMap<K, Millis>, key: K, at: Millis) {
 }
 
 impl Checks {
-    pub(super) fn grace(&self) -> Millis {
+    pub(crate) fn grace(&self) -> Millis {
         Millis(self.tick.0 / 2).min(GRACE_MAX)
     }
 

@@ -55,6 +55,10 @@ impl Contact {
         self.timely_until = now.min(answered + timeout_us / DELAY_DIVISOR) + patience;
     }
 
+    pub fn has_requested_since(&self, time: u64) -> bool {
+        self.answered >= Some(time)
+    }
+
     pub fn is_connected(&self, now: u64) -> bool {
         now < self.connected_until
     }

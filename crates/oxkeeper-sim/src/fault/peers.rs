@@ -155,12 +155,14 @@ impl World {
     /// While the leader's disk is dead, removes the status from LEADERINFO, as a leader of release 0.1.0 sends it.
     ///
     /// With the status, the learner requests a snapshot at once. Without it, the learner gets a TRUNC that it cannot carry out.
-    pub(crate) fn without_leader_status(&self, key: ConnKey, side: Side, bytes: Vec<u8>) -> Vec<u8> {
+    pub(crate) fn without_leader_status(&mut self, key: ConnKey, side: Side, bytes: Vec<u8>) -> Vec<u8> {
         if !self.died || self.healed || side != 1 || self.net.conn(key).is_none_or(|conn| conn.kind != Kind::Quorum) {
             return bytes;
         }
         match quorum::read(&bytes.clone().into(), bytes.len()) {
             Ok(PacketRead::Whole { packet: packet @ Packet::LeaderInfo { .. }, consumed }) => {
+                self.links_without_status.push(key);
+
                 let mut plain = Vec::new();
                 packet.write(&mut plain);
                 [&plain, &bytes[consumed..]].concat()

@@ -1,7 +1,7 @@
 //! The drills of lease rules 3 to 5 in `docs/ZAB.md`: what live clients must not notice.
 
 use super::{POLL_US, sync_us};
-use crate::network::Kind;
+use crate::network::{ConnKey, Kind};
 use crate::random::Random;
 use crate::swarm::RunOptions;
 use crate::world::World;
@@ -31,11 +31,13 @@ impl World {
         for key in self.connections(|kind, _| kind == Kind::Quorum) {
             sides.clone().for_each(|side| self.net.stall(key, side, self.now + us));
         }
-        self.expect_undisturbed("clients through congestion", |world| world.run_with_load(r, us));
+        self.expect_undisturbed("clients through congestion", self.connected_clients(), |world| {
+            world.run_with_load(r, us)
+        });
     }
 
     pub(super) fn drill_slow_disks(&mut self, r: &mut Random) {
-        self.expect_undisturbed("clients through a disk stall", |world| {
+        self.expect_undisturbed("clients through a disk stall", self.connected_clients(), |world| {
             world.hosts.iter().for_each(|host| host.pace.hangs.store(true, Relaxed));
             world.run_with_load(r, stall_us(&world.options));
             world.hosts.iter().for_each(|host| host.pace.hangs.store(false, Relaxed));
@@ -46,7 +48,12 @@ impl World {
         let Some((_, (_, server))) = self.clients_of_followers().first().copied() else { return };
         let us = outage_us(&self.options);
 
-        self.expect_undisturbed("clients through an outage", |world| {
+        // The lease covers the next ping only if that is on time.
+        let idle_us_max = self.options.session_timeout_ms * 1000 / 3 + self.check.grace().0 as u64 * 500;
+        let mut clients = self.connected_clients();
+        clients.retain(|(c, _)| self.clients[*c].contact.has_requested_since(self.now.saturating_sub(idle_us_max)));
+
+        self.expect_undisturbed("clients through an outage", clients, |world| {
             world.isolate_from_peers(server);
             world.run_with_reads(r, us);
             world.net.heal(world.now);
@@ -100,15 +107,25 @@ impl World {
         }
     }
 
-    /// Undisturbed: `fault` causes no election and closes no connection.
-    fn expect_undisturbed(&mut self, counter: &'static str, fault: impl FnOnce(&mut World)) {
+    /// Undisturbed: `fault` causes no election and closes no connection of `clients`.
+    fn expect_undisturbed(
+        &mut self,
+        counter: &'static str,
+        mut clients: Vec<(usize, (ConnKey, usize))>,
+        fault: impl FnOnce(&mut World),
+    ) {
+        let is_open = |key: &ConnKey| self.net.conn(*key).is_some_and(|conn| conn.closed == [false; 2]);
+        let lacks_lease_connection = self.links_without_status.iter().any(is_open);
+
         // An idle client may not have noticed that an earlier fault has broken its connection.
-        let mut clients = self.connected_clients();
         clients.retain(|(_, (key, _))| !self.net.is_dead(*key));
         let leaders = self.check.counts.leaders;
 
         fault(self);
         self.run_for(2 * POLL_US);
+        if lacks_lease_connection {
+            return;
+        }
 
         if self.check.counts.leaders != leaders || !self.all_serve() {
             self.check.fail("Undisturbed", format!("a server has left its role ({counter})"));
