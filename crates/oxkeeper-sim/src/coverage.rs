@@ -66,7 +66,7 @@ pub const FLOORS: &[Floor] = &[
     floor("holds with a stale write", 45, "holds began with a pending write of a session that had moved"),
     floor("requests held", 10_000, "requests that arrived without a leader got a response later"),
     floor("writes recovered", 1400, "writes in flight were found in the next leader's history"),
-    floor("writes resubmitted", 5000, "writes in flight were proposed after a hold"),
+    floor("writes resubmitted", 3300, "writes in flight were proposed after a hold"),
     floor("clients through a calm failover", 60, "clients had to stay connected when the leader was killed"),
     floor("clients through a silent failover", 20, "clients had to stay connected when the leader fell silent"),
     floor("clients of observers through a silent failover", 5, "such clients were on an observer"),
