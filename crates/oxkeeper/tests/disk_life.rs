@@ -2,6 +2,7 @@
 
 use crate::processes::*;
 use oxkeeper_client::CreateMode;
+use std::io::Read;
 use std::path::Path;
 
 /// The sorted file names with this prefix.
@@ -200,6 +201,18 @@ fn repair_each_other(mut trio: Trio) {
     drop(client);
     let zxid = |id| trio.ask(id, "srvr").lines().find(|line| line.starts_with("Zxid: ")).map(str::to_owned);
     eventually("all have it", || zxid(1).is_some() && (2..=3).all(|id| zxid(id) == zxid(1)));
+
+    // A member can apply a commit before its own log has it.
+    let has_logged = |id| {
+        let start = |log| std::fs::File::open(trio.data(id).join("version-2").join(log)).unwrap().take(128 << 10);
+        let mut bytes = Vec::new();
+        for log in files(&trio.data(id), "log.") {
+            start(log).read_to_end(&mut bytes).unwrap();
+        }
+        bytes.windows(1000).any(|data| data == [60; 1000])
+    };
+    eventually("the last write in every log", || (1..=3).all(has_logged));
+
     (1..=3).for_each(|id| trio.kill(id));
     for id in 1..=3 {
         let log = files(&trio.data(id), "log.").pop().unwrap();
