@@ -31,7 +31,7 @@
 //! | [`core`](crate::core) | drives the replica | `core` |
 //! | [`client`] | client connections | `io-N`, `sasl-N` |
 //! | [`peer`] | election and quorum ports | `peers`, `link-N-in`, `link-N-out` |
-//! | [`persistence`] | recovery, transaction log, snapshots | `disk`, `snapshot`, `scrub` |
+//! | [`persistence`] | recovery, transaction log, snapshots | `disk`, `metadata`, `snapshot`, `scrub`, `space` |
 //! | [`shared`] | state and queues that connect the threads | |
 //! | [`observability`] | counters, audit log, pause monitor | `audit`, `stall-watch` |
 //! | [`util`] | clock, locking and logging helpers | |

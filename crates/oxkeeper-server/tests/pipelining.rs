@@ -44,6 +44,12 @@ impl Fixture {
         self.server.metric("outstanding_requests").parse().unwrap()
     }
 
+    /// Sends 28 large writes. The disk must be blocked.
+    fn fill_spare_room(&self, bulk: &mut Client) {
+        bulk.send(&set(1, "/a", &vec![0; 300_000]).repeat(28));
+        eventually("8 MiB to be in flight", || self.in_flight() == 28);
+    }
+
     /// Sends the requests, and blocks the disk until at least this many writes and syncs are in flight.
     fn send_together(&self, client: &mut Client, requests: &[Vec<u8>], writes: usize) {
         let _shut = self.gate.shut();
@@ -168,8 +174,7 @@ fn large_writes_fill_the_spare_room_while_others_keep_their_own() {
     let mut other = fixture.server.client();
     let shut = fixture.gate.shut();
 
-    bulk.send(&set(1, "/a", &vec![0; 300_000]).repeat(28));
-    eventually("8 MiB to be in flight", || fixture.in_flight() == 28);
+    fixture.fill_spare_room(&mut bulk);
     other.send(&[set(1, "/a", b""), get(2, "/a", false)].concat().repeat(100));
     eventually("the other client's writes to be in flight", || fixture.in_flight() == 128);
     drop(shut);
@@ -184,8 +189,7 @@ fn a_bulk_writer_leaves_room_for_the_large_reads_of_others() {
     let mut other = fixture.server.client();
     let _shut = fixture.gate.shut();
 
-    bulk.send(&set(1, "/a", &vec![0; 300_000]).repeat(28));
-    eventually("8 MiB to be in flight", || fixture.in_flight() == 28);
+    fixture.fill_spare_room(&mut bulk);
 
     other.send(&[set(1, "/a", b""), get(2, "/a", false)].concat().repeat(20));
     eventually("the other client's writes to be in flight", || fixture.in_flight() == 48);

@@ -15,7 +15,7 @@ use oxkeeper_proto::client::{MultiOp, read_multi_op};
 use oxkeeper_proto::jute::Reader;
 use oxkeeper_replica::read::ReadRequest;
 use oxkeeper_replica::read::pipelined::PipelinedRead;
-use oxkeeper_replica::{Event, Mode, Submitted};
+use oxkeeper_replica::{Event, Mode};
 use oxkeeper_types::{Millis, OpCode};
 
 /// What a connection may have in flight without spare room.
@@ -68,36 +68,20 @@ impl Connection {
         }
 
         let read = PipelinedRead {
-            submitted: Submitted {
-                conn: self.link.conn,
-                session: self.protocol.session(),
-                xid,
-                op,
-                body: scratch.bodies.copy(body),
-                auth: self.protocol.ids().clone(),
-            },
+            submitted: self.copy_for_core(scratch, xid, op, body),
             after: self.submitted_count,
             keeper: self.protocol.keeper.read(op_number, body),
             work_max: port.turn_work_max,
             arrived: self.blocked_since.unwrap_or_else(|| port.serving.clock.micros()),
         };
 
-        let estimate = read.estimate(&port.serving.handover.read(), &port.serving.options);
-        let mut bytes = estimate.unwrap_or(usize::MAX);
-        if op == OpCode::MultiRead {
-            // The writes in flight may create or enlarge each node. Larger values are shared.
-            let value_bytes = self.sender.order.write_bytes_max().min(SMALL_OUTPUT_BYTES);
-            bytes = bytes.max(value_bytes * values_requested(body));
+        let expected = self.expected_response_bytes(port, &read);
+        if expected > SMALL_OUTPUT_BYTES && !self.has_room_for_response(port, expected) {
+            return false;
         }
 
-        if bytes > SMALL_OUTPUT_BYTES {
-            let has_room = bytes <= OWN_BYTES.saturating_sub(self.sender.order.bytes()) || has_spare_room(port);
-            if !has_room || port.core.memory.are_buffers_above(2) {
-                return false;
-            }
-            // One huge read must not fill the window of all other connections.
-            bytes = bytes.min(OWN_BYTES.max(spare_bytes(port) / 2));
-        }
+        // One huge read must not fill the window of all other connections.
+        let mut bytes = expected.min(OWN_BYTES.max(spare_bytes(port) / 2));
 
         // The estimate may have taken a trial run.
         if op != OpCode::GetData {
@@ -114,5 +98,21 @@ impl Connection {
         self.submitted(port, in_core, READ_BYTES + frame_bytes + bytes);
         scratch.submitted.push(Event::Read(Box::new(read)).into());
         true
+    }
+
+    fn expected_response_bytes(&self, port: &ClientPort, read: &PipelinedRead) -> usize {
+        let estimate = read.estimate(&port.serving.handover.read(), &port.serving.options).unwrap_or(usize::MAX);
+        if read.submitted.op != OpCode::MultiRead {
+            return estimate;
+        }
+
+        // The writes in flight may create or enlarge each node. Larger values are shared.
+        let value_bytes = self.sender.order.write_bytes_max().min(SMALL_OUTPUT_BYTES);
+        estimate.max(value_bytes * values_requested(&read.submitted.body))
+    }
+
+    fn has_room_for_response(&self, port: &ClientPort, bytes: usize) -> bool {
+        let own_room = OWN_BYTES.saturating_sub(self.sender.order.bytes());
+        (bytes <= own_room || has_spare_room(port)) && !port.core.memory.are_buffers_above(2)
     }
 }

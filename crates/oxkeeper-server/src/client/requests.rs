@@ -231,7 +231,10 @@ impl Connection {
         let action = self.protocol.dispatch(&request, &port.serving.options.auth, out);
         match action.map_err(|error| self.reject(port, &error))? {
             Action::Read(op) if !self.may_respond_locally() => {
-                (reading.state, reading.namespaces) = (None, None);
+                // Release both locks.
+                reading.state = None;
+                reading.namespaces = None;
+
                 if reading.pipelined == 0 {
                     // The commits that arrived before this input must reach the core first.
                     port.core.take_arrived();
@@ -458,18 +461,23 @@ impl Connection {
         self.submitted_count += 1;
         scratch.submitted_bytes += frame_bytes;
         port.serving.history.backlog.grow(body.len());
-        scratch.submitted.push(
-            CoreEvent::Input(Input::Submit(Submitted {
-                conn: self.link.conn,
-                session: self.protocol.session(),
-                xid,
-                op,
-                body: scratch.bodies.copy(body),
-                auth: self.protocol.ids().clone(),
-            }))
-            .into(),
-        );
+
+        let submitted = self.copy_for_core(scratch, xid, op, body);
+        scratch.submitted.push(CoreEvent::Input(Input::Submit(submitted)).into());
         Ok(true)
+    }
+
+    /// The request keeps the identities that the connection has now.
+    #[inline]
+    pub(super) fn copy_for_core(&self, scratch: &mut Buffers, xid: Xid, op: OpCode, body: &[u8]) -> Submitted {
+        Submitted {
+            conn: self.link.conn,
+            session: self.protocol.session(),
+            xid,
+            op,
+            body: scratch.bodies.copy(body),
+            auth: self.protocol.ids().clone(),
+        }
     }
 
     /// A request waits while `request_throttle_max_requests` are in flight (ZooKeeper's `RequestThrottler`), or while

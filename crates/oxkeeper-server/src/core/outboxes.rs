@@ -9,7 +9,7 @@ use crate::client::port::ClientPort;
 use crate::observability::metrics::bump;
 use crate::shared::connection::handle::{ConnectionHandle, Notice};
 use crate::shared::server_state::LockedWatches;
-use crate::shared::state::{Waiting, WaitingReads};
+use crate::shared::state::{ReadResponses, Waiting};
 use crate::shared::views::ViewGuard;
 use oxkeeper_machine::sync::Arc;
 use oxkeeper_machine::sync::atomic::Ordering::Relaxed;
@@ -236,7 +236,7 @@ fn fill(
     port: &ClientPort,
     link: &ConnectionHandle,
     dirty: &mut Dirty,
-    append: impl FnOnce(&mut Waiting<Notice>, &mut WaitingReads),
+    append: impl FnOnce(&mut Waiting<Notice>, &mut ReadResponses),
 ) {
     let mut overflows = false;
     let mut has_grown = false;
@@ -278,7 +278,7 @@ fn append_frame(link: &ConnectionHandle, waiting: &mut Waiting<Notice>, frame: &
     }
 }
 
-fn append_read(link: &ConnectionHandle, waiting: &mut Waiting<Notice>, reads: &mut WaitingReads, served: ServedRead) {
+fn append_read(link: &ConnectionHandle, waiting: &mut Waiting<Notice>, reads: &mut ReadResponses, served: ServedRead) {
     let Response::Complete { frame, splices, .. } = served.response else {
         unreachable!("a sliced read stays in its backlog")
     };

@@ -1,5 +1,6 @@
 //! The packets for one quorum connection since its last flush. Large transactions are referenced instead of copied.
 
+use crate::util::io_slices::prefix;
 use bytes::Bytes;
 use oxkeeper_machine::net::{SendWindow, TcpStream};
 use oxkeeper_proto::quorum::Packet;
@@ -64,7 +65,7 @@ impl Batch {
             let result = match window.reserve(socket, wanted) {
                 0 => break,
                 granted if granted == wanted => socket.send_now_vectored(left),
-                granted => socket.send_now_vectored(&prefix(left, granted)),
+                granted => socket.send_now_vectored(&prefix(left.iter().map(|part| &**part), granted)),
             };
             match result {
                 Ok(n) => {
@@ -87,20 +88,6 @@ impl Batch {
         self.clear();
         rest
     }
-}
-
-/// The first `bytes` of `parts`.
-fn prefix<'a>(parts: &'a [IoSlice], mut bytes: usize) -> Vec<IoSlice<'a>> {
-    let mut prefix = Vec::new();
-    for part in parts {
-        let length = part.len().min(bytes);
-        prefix.push(IoSlice::new(&part[..length]));
-        bytes -= length;
-        if bytes == 0 {
-            break;
-        }
-    }
-    prefix
 }
 
 #[cfg(test)]

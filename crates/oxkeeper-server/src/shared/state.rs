@@ -22,7 +22,7 @@ pub struct Lent<T>(Mutex<Option<T>>);
 /// A connection's queued output. The core fills it, and the connection's I/O thread drains it.
 #[derive(Debug)]
 pub struct Outbox<N> {
-    waiting: Mutex<(Waiting<N>, WaitingReads)>,
+    waiting: Mutex<(Waiting<N>, ReadResponses)>,
     /// Whether `waiting` is non-empty, so that reads can skip the lock. Written only under the lock.
     any: AtomicBool,
 }
@@ -43,7 +43,7 @@ pub struct Waiting<N> {
 
 /// What an outbox holds for responses to pipelined reads. [`Waiting`] is released and cannot grow.
 #[derive(Debug, Default)]
-pub(crate) struct WaitingReads {
+pub(crate) struct ReadResponses {
     /// Their share of [`Waiting::bytes`].
     pub bytes: usize,
     pub splices: Splices,
@@ -139,7 +139,7 @@ impl<N> Outbox<N> {
         self.put_with_reads(|waiting, _| fill(waiting))
     }
 
-    pub(crate) fn put_with_reads(&self, fill: impl FnOnce(&mut Waiting<N>, &mut WaitingReads)) -> bool {
+    pub(crate) fn put_with_reads(&self, fill: impl FnOnce(&mut Waiting<N>, &mut ReadResponses)) -> bool {
         let (waiting, reads) = &mut *self.lock();
         fill(waiting, reads);
         // Relaxed would suffice for client reads: the read lock orders them after stores made under the write lock.
@@ -198,7 +198,7 @@ impl<N> Outbox<N> {
         }
     }
 
-    fn lock(&self) -> MutexGuard<'_, (Waiting<N>, WaitingReads)> {
+    fn lock(&self) -> MutexGuard<'_, (Waiting<N>, ReadResponses)> {
         self.waiting.lock().unwrap_or_else(|poisoned| poisoned.into_inner())
     }
 }

@@ -2,6 +2,7 @@
 
 pub mod clock;
 pub mod command_target;
+pub(crate) mod io_slices;
 pub mod lock;
 pub mod log_text;
 pub mod panics;

@@ -1,6 +1,7 @@
 //! The output that a socket has not accepted yet: a queue of private and shared buffers.
 
 use crate::shared::held_buffers::{HeldBuffers, Hold};
+use crate::util::io_slices::prefix;
 use oxkeeper_machine::sync::Arc;
 use oxkeeper_proto::splice::{SharedBytes, Splices};
 use std::collections::VecDeque;
@@ -73,20 +74,10 @@ impl Unsent {
 
     /// The first `bytes_max` bytes.
     pub fn front(&self, bytes_max: usize) -> Vec<IoSlice<'_>> {
-        let mut slices = Vec::new();
-        let mut offset = self.offset;
-        let mut room = bytes_max;
-        for part in &self.parts {
-            let rest = &part.bytes()[std::mem::take(&mut offset)..];
-            let length = rest.len().min(room);
-            slices.push(IoSlice::new(&rest[..length]));
+        let mut parts = self.parts.iter().map(Part::bytes);
+        let first = parts.next().map(|bytes| &bytes[self.offset..]);
 
-            room -= length;
-            if room == 0 {
-                break;
-            }
-        }
-        slices
+        prefix(first.into_iter().chain(parts), bytes_max)
     }
 
     /// Removes bytes that the socket has accepted.
