@@ -144,7 +144,7 @@ def test_clients_that_do_not_read_or_finish_are_closed(scope):
     wait("empty buffers", lambda: metric(server, "oxkeeper_memory_buffered_bytes") == 0)
 
 
-def test_many_large_responses_wait_instead_of_failing(scope):
+def test_many_large_responses_disconnect_no_reader(scope):
     server = Server(scope, LIMITED).start().ready()
     writer = Pipeline(server)
     paths = [f"/{n}" for n in range(40)]
