@@ -137,7 +137,7 @@ pub(super) const ROWS: &[OptionDef] = &[
         Kind::Word { word: "no", sets: false },
         "Fsync the log before acknowledging a write; `no` risks data loss.",
     ),
-    g("flushDelay", long(Unit::Ms, 0, 0), "Maximum delay of an fsync to batch more transactions."),
+    g("flushDelay", long(Unit::Ms, 0, 0), "Maximum delay of an fsync to batch more transactions; 0 adapts the delay to the disk."),
     g(
         "maxWriteQueuePollTime",
         Kind::Int { unit: Unit::Ms, min: 0, max: i64::MAX, default: None, unset: "flushDelay / 3" },
