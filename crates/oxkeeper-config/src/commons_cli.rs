@@ -56,7 +56,12 @@ impl Parser<'_> {
         };
         let unknown = || error("UnrecognizedOption", format!("Unrecognized option: {word}"));
         if let Some((name, value)) = rest.split_once('=') {
-            let found = if name.chars().count() == 1 { self.find(name) } else { self.find_long(word, name)? };
+            let found = match self.find(name) {
+                // The shell's own long options are named with their second hyphen.
+                Some(at) if name.starts_with('-') => Some(at),
+                short if name.chars().count() == 1 => short,
+                _ => self.find_long(word, name)?,
+            };
             self.begin(found.filter(|at| self.specs[*at].has_value).ok_or_else(unknown)?)?;
             return self.set_value(value);
         }

@@ -38,14 +38,14 @@ def test_a_capped_client_is_slowed_and_keeps_its_session(scope):
     server = Server(scope, SUPER, "audit.enable=true", f"log.dir={scope.dir}").start().ready()
     clients = [Pipeline(server, OTHER, timeout_ms=4000) for _ in range(2)]
     equal(clients[0].one(create("/lock", flags=1)), 0)
-    [row] = limit(server, "--rate", "10", "--for", "1h", OTHER)
+    [row] = limit(server, "--rate=10", "--for=1h", OTHER)
     equal((row["target"], row["rate"], row["connections"]), (OTHER, 10, 2))
     start = time.monotonic()
     counts = [client.send([get("/lock")] * 35) for client in clients]
     for client in clients * counts[0]:
         equal(client.result(), 0)
         client.send([PING])
-    # Longer than the session timeout, while the clients' pings wait behind their requests.
+    # Longer than the session timeout, while the clients' pings overtake their requests.
     assert time.monotonic() - start > 6 and clients[0].pings > 0
 
     limit(server, "--rate", "1", "--for", "1h", OTHER)
@@ -61,6 +61,54 @@ def test_a_capped_client_is_slowed_and_keeps_its_session(scope):
     audit = scope.dir / "zookeeper_audit.log"
     wait("the audit log", lambda: f"operation=limit\tchange=remove the limit of address {OTHER}" in audit.read_text())
     assert "cap address 127.0.0.2 at 10 requests/s for 3600 s" in server.command("events", ROOT).body.decode()
+
+
+def test_a_capped_client_gets_one_response_for_each_ping(scope):
+    server = Server(scope).start().ready()
+    client = Pipeline(server, OTHER)
+    limit(server, "--rate", "10", "--for", "1h", OTHER)
+
+    equal(client.run([get("/")] * 10), [0] * 10)
+    equal(client.pings, 0)
+
+    client.send([get("/")] * 500 + [PING] + [get("/")] * 500 + [PING])
+    early = 0
+    while client.pings < 2:
+        equal(client.result(), 0)
+        early += 1
+    assert early < 500, "the pings waited for the requests"
+
+    limit(server, "--remove", OTHER)
+    equal({client.result() for _ in range(1000 - early)}, {0})
+    equal(client.one(get("/")), 0)
+    equal(client.pings, 2)
+
+
+def test_a_backlog_beyond_the_read_ahead_is_drained(scope):
+    server = Server(scope).start().ready()
+    writer = Pipeline(server, OTHER, timeout_ms=6000)
+    equal(writer.one(create("/node")), 0)
+    limit(server, "--rate", "1", "--for", "1h", OTHER)
+
+    # At the rate, the sockets would accept the last request after twenty minutes.
+    count = writer.send([put("/node", 10_000)] * 4000)
+
+    limit(server, "--remove", OTHER)
+    equal({writer.result() for _ in range(count)}, {0})
+
+
+def test_a_range_covers_its_addresses(scope):
+    server = Server(scope).start().ready()
+    inside = [Pipeline(server, source) for source in ("127.0.0.2", "127.0.0.3")]
+    outside = Pipeline(server, "127.0.0.4")
+
+    [row] = limit(server, "--block", "--for", "1h", "127.0.0.3/31")
+    equal((row["target"], row["kind"], row["connections"]), ("127.0.0.2/31", "range", 2))
+    assert all(client.is_closed() for client in inside)
+    assert not outside.is_closed()
+
+    limit(server, "--remove", "127.0.0.2/31")
+    assert not is_blocked(server, source=OTHER)
 
 
 def test_a_backlog_blocks_no_writer_and_keeps_no_dead_session(scope):
@@ -120,6 +168,7 @@ def test_mistakes_change_nothing(scope):
     server = Server(scope, SUPER).start().ready()
     for words, text in (
         (f"--block --for 1h {HOST}", "your own address"),
+        ("--block --for 1h 127.0.0.0/8", "your own range"),
         (f"--block {OTHER}", "how long"),
         (f"--block --for 10 {OTHER}", "such as"),
         (f"--block --for 31d {OTHER}", "at most 30d"),

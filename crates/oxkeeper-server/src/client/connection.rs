@@ -63,7 +63,7 @@ pub struct Connection {
     /// How many writes and syncs it has submitted.
     pub(super) submitted_count: u64,
     /// Input that has not been processed yet.
-    pending: Vec<u8>,
+    pub(super) pending: Vec<u8>,
     /// Whether TLS detection and the handshake are complete, so that any client certificate is known.
     is_settled: bool,
     /// The socket may have unread input.
@@ -393,7 +393,12 @@ impl Connection {
 
     fn take_input(&mut self, port: &ClientPort, scratch: &mut Buffers, out: &mut Vec<u8>) -> Result<(), End> {
         self.take_pending(port, scratch, out)?;
-        self.read_and_take(port, scratch, out)
+        self.read_and_take(port, scratch, out)?;
+        if std::mem::take(&mut self.pacing.has_delayed) {
+            self.respond_to_queued_pings(scratch, out);
+        }
+
+        Ok(())
     }
 
     /// Processes input that was buffered earlier.

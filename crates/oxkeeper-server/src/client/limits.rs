@@ -1,7 +1,7 @@
 //! Enforces the [limits](crate::shared::limits) on one connection: closes it if it is blocked, and paces its requests.
 //!
-//! A request that waits for its turn also holds up the pings after it, so the server sends ping responses unasked. Clients
-//! accept those at any time. It also reads ahead, because some clients fail when a write to their socket blocks.
+//! A paced client must not time out. Its pings overtake the waiting requests. Most clients do not ping while they keep sending,
+//! and some reject a ping response that they have not requested, so the wait for each request is bounded too.
 //!
 //! A frozen client looks like a live C client, which sends no pings while it has requests in flight. The backlog of a silent
 //! client is therefore served at full speed: a live one then speaks again, and the session of a dead one expires.
@@ -10,6 +10,7 @@ use super::connection::Connection;
 use super::io_thread::{Buffers, READ_BYTES};
 use super::port::ClientPort;
 use super::protocol::{Request, write_status};
+use super::read_ahead::ReadAhead;
 use super::requests::{End, is_held};
 use crate::shared::limits::{Limit, Target};
 use oxkeeper_machine::net::TcpStream;
@@ -20,12 +21,15 @@ use oxkeeper_proto::extension::command::IncidentQuery;
 use oxkeeper_replica::pipeline::route::Route;
 use oxkeeper_types::{ErrorCode, OpCode, SessionId, Zxid};
 use std::cmp::Reverse;
-use std::collections::VecDeque;
 use std::io::{self, ErrorKind, Read};
 
-/// Per session timeout. kazoo gives up on a ping after less than a third of it.
-const PINGS_PER_TIMEOUT: u64 = 8;
+/// The `zookeeper-client` crate disconnects after 2/5 of the session timeout without input, and may be idle for half of that.
+const WAITS_PER_TIMEOUT: u64 = 6;
 const AHEAD_BYTES_MAX: usize = 16 << 20;
+/// What the sending and the receiving socket can hold, with Linux's defaults.
+const SOCKET_BYTES_MAX: usize = 10 << 20;
+/// It takes a runaway loop to fill the read-ahead with smaller requests, and draining those would void its limit.
+const DRAINED_REQUEST_BYTES_MIN: usize = 256;
 
 /// All times are in microseconds.
 #[derive(Default)]
@@ -33,13 +37,19 @@ pub(super) struct Pacing {
     /// Of the table when `limits` were looked up.
     generation: u64,
     limits: Vec<Arc<Limit>>,
-    /// When the next request may proceed.
+    /// When the rate allows the next request.
     slot: Option<u64>,
+    /// When the next request proceeds regardless of the rate.
+    deadline: Option<u64>,
+    /// A request was delayed in this turn.
+    pub has_delayed: bool,
     /// The timer that is set.
     wakes_at: u64,
-    pinged_at: u64,
-    /// Input that precedes what is in the socket.
-    ahead: VecDeque<u8>,
+    ahead: ReadAhead,
+    /// Since when input has been left in the socket for lack of room.
+    full_since: Option<u64>,
+    /// Bytes of requests that proceed at once, to make that room.
+    drain_bytes: usize,
     /// The socket has had input since `heard_at`.
     has_input: bool,
     heard_at: u64,
@@ -51,17 +61,34 @@ impl Pacing {
         self.generation = 0;
     }
 
-    pub fn on_request_taken(&mut self) {
-        self.slot = None;
+    #[cold]
+    pub fn on_request_taken(&mut self, bytes: usize) {
+        // A request that proceeded early leaves its slot to the next, or reservations would run ever further ahead.
+        let deadline = self.deadline.take();
+        self.slot.take_if(|slot| deadline.is_some_and(|deadline| *slot <= deadline));
+        self.drain_bytes = self.drain_bytes.saturating_sub(bytes);
     }
 
     /// A slot is void once the table has changed.
     pub fn is_waiting(&self, port: &ClientPort) -> bool {
-        self.slot.is_some() && self.generation == port.core.incidents.limits.generation()
+        self.deadline.is_some() && self.generation == port.core.incidents.limits.generation()
     }
 
-    fn reserve(&mut self, now: u64) -> u64 {
-        *self.slot.get_or_insert_with(|| self.limits.iter().map(|limit| limit.reserve(now)).max().unwrap_or(0))
+    /// When the next request may proceed.
+    fn turn_at(&mut self, now: u64, wait_max: u64) -> u64 {
+        let reserve = || self.limits.iter().map(|limit| limit.reserve(now)).max().unwrap_or(0);
+        let slot = *self.slot.get_or_insert_with(reserve);
+        let deadline = *self.deadline.get_or_insert(now + wait_max);
+        slot.min(deadline)
+    }
+
+    /// Whether the request proceeds at once, because the client's write may be blocked, or its ping stuck in the socket.
+    fn is_draining(&mut self, request: &Request, now: u64, wait_max: u64) -> bool {
+        if self.full_since.take_if(|since| now - *since >= wait_max).is_some() {
+            self.drain_bytes = SOCKET_BYTES_MAX;
+        }
+
+        self.drain_bytes > 0 && request.frame_bytes >= DRAINED_REQUEST_BYTES_MIN
     }
 
     pub fn ahead_bytes(&self) -> usize {
@@ -74,31 +101,35 @@ impl Pacing {
         if self.ahead.is_empty() {
             let length = socket.read(buffer)?;
             self.has_input = true;
+            self.ahead.on_bypassed();
             // A short read means that the socket is empty; more input will raise an event.
             return Ok((length, !socket.is_emptied(length, READ_BYTES)));
         }
-        let length = self.ahead.read(buffer)?;
-        if self.ahead.is_empty() {
-            self.ahead = VecDeque::new();
-        }
-        Ok((length, true))
+
+        Ok((self.ahead.read(buffer)?, true))
     }
 
     /// Returns whether the client has shown that it is alive.
-    fn read_ahead(&mut self, mut socket: &TcpStream, port: &ClientPort) -> bool {
+    fn read_ahead(&mut self, mut socket: &TcpStream, port: &ClientPort, now: u64) -> bool {
         let mut buffer = [0; 16 << 10];
         let bytes_max = AHEAD_BYTES_MAX.min((port.core.memory.buffers_max() / 8) as usize);
         while self.ahead.len() + buffer.len() <= bytes_max && !port.core.memory.are_buffers_above(2) {
             match socket.read(&mut buffer) {
                 Ok(length @ 1..) => {
-                    self.ahead.extend(&buffer[..length]);
+                    self.ahead.push(&buffer[..length]);
                     self.has_input = true;
                 }
                 Err(error) if error.kind() == ErrorKind::Interrupted => {}
                 // A close or an error also raises an event.
-                _ => return std::mem::take(&mut self.has_input),
+                _ => {
+                    self.full_since = None;
+                    self.drain_bytes = 0;
+                    return std::mem::take(&mut self.has_input);
+                }
             }
         }
+
+        self.full_since.get_or_insert(now);
         // It cannot send, so only its host can be observed.
         self.has_input = false;
         !socket.is_retransmitting()
@@ -124,6 +155,8 @@ impl Connection {
             pacing.limits = table.matching(&Target::all_of(&port.serving.options.auth, session, self.protocol.ids()));
             pacing.limits.extend(table.blocking(session));
             pacing.slot = None;
+            pacing.full_since = None;
+            pacing.drain_bytes = 0;
         }
         let Some(limit) = pacing.limits.iter().find(|limit| limit.blocks()) else { return Ok(()) };
         limit.block_session(session);
@@ -133,24 +166,26 @@ impl Connection {
 
     /// Returns false if the request must wait.
     #[cold]
-    pub(super) fn pace(
-        &mut self,
-        port: &ClientPort,
-        scratch: &mut Buffers,
-        request: &Request,
-        out: &mut Vec<u8>,
-    ) -> Result<bool, End> {
+    pub(super) fn pace(&mut self, port: &ClientPort, scratch: &mut Buffers, request: &Request) -> Result<bool, End> {
         self.look_up_limits(port, self.protocol.session())?;
         if self.pacing.limits.is_empty() || is_exempt(request) || is_held(port) {
             return Ok(true);
         }
-        let (now, pacing) = (port.serving.clock.micros(), &mut self.pacing);
+
+        let now = port.serving.clock.micros();
         let timeout = u64::try_from(self.link.figures.timeout_ms.load(Relaxed)).unwrap_or(0) * 1000;
-        let is_silent = |pacing: &Pacing| !pacing.has_input && now - pacing.heard_at >= timeout / 2;
-        if !is_silent(pacing) && pacing.reserve(now) <= now {
+        let wait_max = timeout / WAITS_PER_TIMEOUT;
+        let pacing = &mut self.pacing;
+        if pacing.is_draining(request, now, wait_max) {
             return Ok(true);
         }
-        if pacing.read_ahead(&self.sender.socket, port) {
+
+        let is_silent = |pacing: &Pacing| !pacing.has_input && now - pacing.heard_at >= timeout / 2;
+        if !is_silent(pacing) && pacing.turn_at(now, wait_max) <= now {
+            return Ok(true);
+        }
+
+        if pacing.read_ahead(&self.sender.socket, port, now) {
             pacing.heard_at = now;
         }
         self.readable = true;
@@ -160,17 +195,21 @@ impl Connection {
         } else if is_silent(pacing) {
             return Ok(true);
         }
-        let slot = pacing.reserve(now);
-        let interval = (timeout / PINGS_PER_TIMEOUT).max(1000);
-        if now - self.pacing.pinged_at >= interval {
-            self.pacing.pinged_at = now;
+
+        let wakes_at = pacing.turn_at(now, wait_max);
+        if std::mem::replace(&mut pacing.wakes_at, wakes_at) != wakes_at {
+            scratch.timers.push(Reverse((wakes_at, self.link.conn)));
+        }
+        pacing.has_delayed = true;
+        Ok(false)
+    }
+
+    /// Responds to the pings that are queued after the request that [`Connection::pace`] has just delayed.
+    #[cold]
+    pub(super) fn respond_to_queued_pings(&mut self, scratch: &mut Buffers, out: &mut Vec<u8>) {
+        for _ in 0..self.pacing.ahead.take_pings(&mut self.pending) {
             self.touch(scratch);
             write_status(XID_PING, Zxid::ZERO, ErrorCode::Ok, out);
         }
-        let wakes_at = slot.min(self.pacing.pinged_at + interval);
-        if std::mem::replace(&mut self.pacing.wakes_at, wakes_at) != wakes_at {
-            scratch.timers.push(Reverse((wakes_at, self.link.conn)));
-        }
-        Ok(false)
     }
 }

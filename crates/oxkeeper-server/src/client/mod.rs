@@ -17,6 +17,7 @@ mod pipelining;
 pub mod port;
 mod protocol;
 mod query;
+mod read_ahead;
 mod requests;
 pub(crate) mod sasl;
 pub mod sender;

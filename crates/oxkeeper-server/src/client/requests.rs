@@ -119,7 +119,7 @@ impl Connection {
                     Ok(false)
                 }
                 Message::Request(request) => {
-                    match if has_limits { self.pace(port, scratch, &request, out) } else { Ok(true) } {
+                    match if has_limits { self.pace(port, scratch, &request) } else { Ok(true) } {
                         Ok(true) => self.take_request(port, scratch, request, now, &mut reading, out),
                         other => other,
                     }
@@ -136,7 +136,7 @@ impl Connection {
                     self.work += REQUEST_WORK;
                     reading.tally.taken += 1;
                     if has_limits {
-                        self.pacing.on_request_taken();
+                        self.pacing.on_request_taken(length);
                     }
                 }
                 Ok(false) => break Ok(()),

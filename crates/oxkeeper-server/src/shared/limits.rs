@@ -4,6 +4,7 @@
 //! newest entry for a target wins. An entry that has ended stays for as long as an older one could still return.
 
 use crate::util::lock::lock;
+use ipnet::IpNet;
 use oxkeeper_machine::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use oxkeeper_machine::sync::{Arc, Mutex};
 use oxkeeper_replica::auth::public_user_name;
@@ -25,7 +26,8 @@ const BURST_MICROS: u64 = 100_000;
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Target {
     Address(IpAddr),
-    /// As `sessions` shows it, such as `digest:ann`.
+    /// As `sessions` shows it, such as `digest:ann`. An address range is written as in an ACL, `ip:10.0.0.0/8`, because
+    /// members before 0.1.3 would reject a whole table for an unknown variant.
     Identity(String),
     Session(i64),
 }
@@ -45,9 +47,28 @@ impl Target {
         targets
     }
 
+    pub fn of_range(range: IpNet) -> Target {
+        Target::Identity(format!("ip:{}", range.trunc()))
+    }
+
+    fn range(&self) -> Option<IpNet> {
+        let Target::Identity(identity) = self else { return None };
+        identity.strip_prefix("ip:")?.parse().ok()
+    }
+
+    /// A test for whether this target applies to an address, identity or session of a client.
+    pub fn matcher(&self) -> impl Fn(&Target) -> bool {
+        let range = self.range();
+        move |client| match (range, client) {
+            (Some(range), Target::Address(address)) => range.contains(address),
+            _ => self == client,
+        }
+    }
+
     pub fn kind(&self) -> &'static str {
         match self {
             Target::Address(_) => "address",
+            Target::Identity(_) if self.range().is_some() => "range",
             Target::Identity(_) => "identity",
             Target::Session(_) => "session",
         }
@@ -58,7 +79,7 @@ impl fmt::Display for Target {
     fn fmt(&self, f: &mut fmt::Formatter) -> fmt::Result {
         match self {
             Target::Address(address) => address.fmt(f),
-            Target::Identity(identity) => identity.fmt(f),
+            Target::Identity(identity) => identity.strip_prefix("ip:").unwrap_or(identity).fmt(f),
             Target::Session(session) => SessionId(*session).fmt(f),
         }
     }
@@ -147,7 +168,7 @@ impl Limits {
 
     pub fn matching(&self, targets: &[Target]) -> Vec<Arc<Limit>> {
         let table = lock(&self.table);
-        let found = targets.iter().filter_map(|target| table.limits.get(target));
+        let found = table.limits.values().filter(|limit| targets.iter().any(limit.target().matcher()));
         found.filter(|limit| limit.entry.remaining_ms > 0).cloned().collect()
     }
 

@@ -9,6 +9,7 @@ use crate::shared::incidents::Caller;
 use crate::shared::limits::{DURATION_MAX, Entry, LIMITS_MAX, Target};
 use crate::util::clock::Clock;
 use crate::util::lock::lock;
+use ipnet::IpNet;
 use oxkeeper_incident::time::{parse_duration, parse_hex};
 use oxkeeper_machine::sync::atomic::Ordering::Relaxed;
 use oxkeeper_types::SessionId;
@@ -36,6 +37,9 @@ fn parse_target(text: &str) -> Result<Target> {
     if let Ok(address) = bare.trim_matches(['[', ']']).parse::<IpAddr>() {
         return Ok(Target::Address(address.to_canonical()));
     }
+    if let Ok(range) = bare.parse::<IpNet>() {
+        return Ok(Target::of_range(range));
+    }
     if let Ok(peer) = bare.parse::<SocketAddr>() {
         return Err(invalid(format!(
             "{text} has a port: give {} for all clients of that host, or a session ID",
@@ -49,8 +53,8 @@ fn parse_target(text: &str) -> Result<Target> {
         }
         (_, Some(("digest" | "sasl" | "x509", user))) if !user.is_empty() => Ok(Target::Identity(text.to_owned())),
         _ => Err(invalid(format!(
-            "target {text:?}: expected an IP address, a session ID such as 0x100000a1b2c0000, or an identity such as \
-             digest:ann, as `top clients` shows them"
+            "target {text:?}: expected an IP address, a range such as 10.0.3.0/24, a session ID such as \
+             0x100000a1b2c0000, or an identity such as digest:ann, as `top clients` shows them"
         ))),
     }
 }
@@ -92,14 +96,19 @@ impl Service {
         let links = Vec::from_iter(lock(&self.reporter.port.links).values().cloned());
         for link in links.iter().filter(|link| link.figures.session.load(Relaxed) != 0) {
             let identities = lock(&link.client).as_ref().and_then(|client| client.identity.clone()).unwrap_or_default();
-            let own = [Target::Address(link.peer.ip()), Target::Session(link.figures.session.load(Relaxed))];
+            let own =
+                [Target::Address(link.peer.ip().to_canonical()), Target::Session(link.figures.session.load(Relaxed))];
             for target in identities.split(", ").map(|name| Target::Identity(name.into())).chain(own) {
                 *counts.entry(target).or_default() += 1;
             }
         }
         self.update_limits(entries.to_vec());
-        let count = |entry: Entry| (counts.get(&entry.target).copied().unwrap_or(0), entry);
-        Table(self.limit_entries().into_iter().map(count).map(|(count, entry)| (entry, count)).collect())
+
+        let count = |target: &Target| {
+            let matches = target.matcher();
+            counts.iter().filter_map(|(client, count)| matches(client).then_some(count)).sum()
+        };
+        Table(self.limit_entries().iter().map(|entry| (entry.clone(), count(&entry.target))).collect())
     }
 
     /// Sends all entries and `new` to every member, and adopts theirs. Returns the matching connections of all members.
@@ -166,7 +175,7 @@ impl Service {
         let own = Target::all_of(&self.server().options.auth, caller.session.unwrap_or(SessionId::NONE), &caller.ids);
         if remaining_ms == 0 && known.is_none_or(|entry| entry.remaining_ms == 0) {
             return Err(Error(ErrorKind::NotFound, format!("{target} has no limit; `limit` lists them")));
-        } else if remaining_ms > 0 && !is_forced && own.contains(&target) {
+        } else if remaining_ms > 0 && !is_forced && own.iter().any(target.matcher()) {
             let kind = target.kind();
             return Err(invalid(format!(
                 "{target} is your own {kind}, so you would limit yourself; choose a narrower target, or add force"
@@ -219,11 +228,13 @@ mod tests {
             assert_eq!(read(text).unwrap(), "address 10.0.3.7");
         }
         assert_eq!(read("[0:0:0:0:0:0:0:1]").unwrap(), "address ::1");
+        assert_eq!(read("ip:10.0.3.7/24").unwrap(), "range 10.0.3.0/24");
+        assert_eq!(read("FD00::/8").unwrap(), "range fd00::/8");
         assert_eq!(read("0xFF00000000000001").unwrap(), "session 0xff00000000000001");
         assert_eq!(read("x509:CN=a,O=b").unwrap(), "identity x509:CN=a,O=b");
         assert!(read("10.0.3.7:4980").unwrap_err().contains("give 10.0.3.7 for all"));
         assert!(!read("digest:ann:secret").unwrap_err().contains("secret"));
-        ["", "ann", "zk1:2181", "10.0.0.0/8", "0x0", "digest:"]
+        ["", "ann", "zk1:2181", "10.0.0.0/33", "0x0", "digest:"]
             .into_iter()
             .for_each(|text| drop(read(text).unwrap_err()));
     }
