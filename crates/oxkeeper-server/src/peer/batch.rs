@@ -110,7 +110,9 @@ mod tests {
             let mut batch = Batch::default();
             packets.iter().for_each(|packet| batch.push(packet));
             assert_eq!((batch.payloads.len(), batch.len()), (2, plain.len()));
-            let start = Vec::from_iter(prefix(&batch.parts(), sent).iter().flat_map(|part| part.to_vec()));
+            let parts = batch.parts();
+            let sent_parts = prefix(parts.iter().map(|part| &**part), sent);
+            let start = Vec::from_iter(sent_parts.iter().flat_map(|part| part.to_vec()));
             assert_eq!(start, plain[..sent]);
             assert_eq!(batch.take_after(sent), plain[sent..]);
         }
