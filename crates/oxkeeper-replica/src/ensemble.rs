@@ -57,6 +57,8 @@ pub(crate) struct Ensemble {
     proposals: VecDeque<TxnEntry>,
     /// A tree that replaces ours under the next write lock.
     replacement: Option<Box<Tree>>,
+    /// The tree must make room for its replacement.
+    is_drop_due: bool,
     /// Learners that wait for an image of the tree.
     freezes: Vec<LinkId>,
     /// Images that are being sent to learners.
@@ -89,6 +91,7 @@ impl Ensemble {
             consensus: Consensus::new(zab, now),
             proposals: VecDeque::new(),
             replacement: None,
+            is_drop_due: false,
             freezes: Vec::new(),
             images: BTreeMap::new(),
             is_config_due: true,
@@ -131,10 +134,12 @@ impl Ensemble {
             .fold(self.zab().next_deadline(), Millis::min)
     }
 
-    /// When read-only mode starts, unless a leader is found first. A degraded server has no consistent tree to offer.
+    /// When read-only mode starts, unless a leader is found first. A degraded server has no consistent tree to offer,
+    /// and neither has one whose tree is being replaced.
     fn read_only_at(&self, Service { options, clients, .. }: &Service) -> Option<Millis> {
         let is_idle = clients.mode() == Mode::Looking && !clients.is_suspended();
-        let is_possible = options.read_only_enabled && is_idle && !self.zab().is_degraded();
+        let is_possible =
+            options.read_only_enabled && is_idle && !self.zab().is_degraded() && !self.zab().is_replacing();
         self.consensus.looking_since().filter(|_| is_possible).map(|since| since + READ_ONLY_GRACE.max(options.tick))
     }
 
@@ -168,7 +173,9 @@ impl Ensemble {
         self.outputs.ordered = ordered;
         if std::mem::take(&mut self.outputs.repair_started) {
             cx.signals.repair_started = true;
-            self.admission.iter_mut().for_each(|admission| admission.on_repair_started());
+            self.admission
+                .iter_mut()
+                .for_each(|admission| admission.on_repair_started(self.consensus.zab().is_degraded()));
             self.disconnect(cx, service, DisconnectReason::Snapshot);
         }
         self.advance_admission(cx, service);
@@ -526,7 +533,17 @@ impl Ensemble {
     // Work that needs the write lock
 
     pub fn needs_write_lock(&self) -> bool {
-        self.replacement.is_some() || !self.freezes.is_empty() || self.is_config_due || self.failover.is_due()
+        self.replacement.is_some()
+            || self.is_drop_due
+            || !self.freezes.is_empty()
+            || self.is_config_due
+            || self.failover.is_due()
+    }
+
+    /// Until the replacement, this server does not serve, vote, log or take snapshots, so nothing needs the nodes.
+    pub fn on_drop_tree(&mut self) {
+        assert!(self.zab().is_replacing() && !self.is_synced(), "a tree that is in use was dropped");
+        self.is_drop_due = true;
     }
 
     pub fn on_state_replaced(&mut self, service: &Service, tree: Box<Tree>) {
@@ -556,11 +573,14 @@ impl Ensemble {
         }
     }
 
-    /// Freezes images for learners, but only once all commits are applied. The transactions after an image are sent from
-    /// memory, which holds only the last `commitLogCount`.
+    /// Drops the tree or freezes images for learners, but only once all commits are applied. The transactions after an image are
+    /// sent from memory, which holds only the last `commitLogCount`.
     pub fn after_apply(&mut self, tree: &mut Tree, now: Now, service: &mut Service, effects: &mut Effects) {
         if service.flight.has_due() {
             return;
+        }
+        if std::mem::take(&mut self.is_drop_due) {
+            tree.reduce_to_outline();
         }
         for link in std::mem::take(&mut self.freezes) {
             let (image, zxid) = (tree.freeze(), tree.last_processed());

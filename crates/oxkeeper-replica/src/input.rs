@@ -6,7 +6,7 @@ use crate::lease_io::LeaseEvent;
 use crate::read::pipelined::PipelinedRead;
 use bytes::Bytes;
 use oxkeeper_proto::client::ConnectRequest;
-use oxkeeper_tree::{ImageId, Tree};
+use oxkeeper_tree::{ImageId, ImageMark, Tree};
 use oxkeeper_types::persist::Persisted;
 use oxkeeper_types::{ConnId, Id, Millis, OpCode, SessionId, Xid, Zxid};
 use std::sync::Arc;
@@ -45,6 +45,10 @@ pub enum Event {
     /// End a session for an authorised caller, as if it had expired. It has no effect during a change of leader, so the
     /// caller repeats it until the session is gone.
     KillSession(SessionId),
+    /// Reduce the tree to [an outline](Tree::is_outline), to make room for the one in the pending [`Input::StateReplaced`].
+    DropTree,
+    /// An image's only cursor has come this far, so the nodes that were saved for it can be freed.
+    ImageWritten(ImageMark),
     Admission(AdmissionEvent),
     #[doc(hidden)]
     Lease(LeaseEvent),

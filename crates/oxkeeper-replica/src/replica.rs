@@ -220,7 +220,9 @@ impl Replica {
                 service.space.set_memory_budget(budget, cx.tree);
                 ensemble.iter_mut().for_each(|ensemble| ensemble.review_space(cx, service));
             }
+            (Event::ImageWritten(mark), _) => service.snapshots.on_written(mark),
             (_, None) => {}
+            (Event::DropTree, Some(ensemble)) => ensemble.on_drop_tree(),
             (Event::Start, Some(ensemble)) => ensemble.drive(cx, service, ZabEvent::Start),
             (Event::Admission(event), Some(ensemble)) => ensemble.on_admission_event(cx, service, event),
             (Event::Lease(event), Some(ensemble)) => ensemble.on_lease_event(cx, service, event),

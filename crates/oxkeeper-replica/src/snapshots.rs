@@ -4,7 +4,7 @@ use crate::options::Options;
 use crate::output::{Control, Outputs};
 use crate::pipeline::snapshot_policy::SnapshotPolicy;
 use crate::report::Counters;
-use oxkeeper_tree::{ImageId, Tree};
+use oxkeeper_tree::{ImageId, ImageMark, Tree};
 use oxkeeper_types::persist::Persist;
 use oxkeeper_types::{Millis, Zxid};
 
@@ -29,6 +29,8 @@ pub(crate) struct Snapshots {
     writing: Option<ImageId>,
     /// Images that the disk or a learner no longer needs. Thawing them takes the write lock.
     released: Vec<ImageId>,
+    /// The same for parts of images.
+    written: Vec<ImageMark>,
     /// When to free more pre-images of thawed images, so that an idle server frees them too.
     free_at: Option<Millis>,
     is_free_due: bool,
@@ -53,6 +55,7 @@ impl Snapshots {
             is_due,
             writing: None,
             released: Vec::new(),
+            written: Vec::new(),
             free_at: None,
             is_free_due: false,
             last: None,
@@ -115,6 +118,10 @@ impl Snapshots {
         self.released.push(image);
     }
 
+    pub fn on_written(&mut self, mark: ImageMark) {
+        self.written.push(mark);
+    }
+
     pub fn next_deadline(&self) -> Option<Millis> {
         self.free_at
     }
@@ -124,15 +131,16 @@ impl Snapshots {
     }
 
     pub fn has_released(&self) -> bool {
-        !self.released.is_empty() || self.is_free_due
+        !self.released.is_empty() || !self.written.is_empty() || self.is_free_due
     }
 
     pub fn thaw_released(&mut self, tree: &mut Tree, now: Millis) {
         if !self.has_released() {
             return;
         }
+        self.written.drain(..).for_each(|mark| tree.free_written(mark));
         for image in self.released.drain(..) {
-            // A replaced tree takes its images with it.
+            // A replaced tree takes its images with it, and an image may have been abandoned.
             if tree.has_image(image) {
                 tree.thaw(image);
             }

@@ -118,6 +118,7 @@ pub fn of_host(options: &RunOptions, host: &Host) -> ServerSettings {
     settings.files.recover.recent_max = options.commit_log_count;
     settings.files.purge_interval =
         crate::fault::full_disks::has_autopurge(options).then_some(std::time::Duration::from_secs(3600));
+    crate::fault::memory::limit_spare(options, &mut settings);
     tamper(options, host, &mut settings);
     settings
 }

@@ -53,6 +53,7 @@ impl Tree {
     /// As [`Tree::apply_hinted`], for a caller that needs only some of the changes.
     #[doc(hidden)]
     pub fn apply_with(&mut self, entry: &TxnEntry, hints: &[ContentCrc], on_change: OnChange<'_>) -> Applied {
+        assert!(!self.is_outline, "a transaction was applied to an outline");
         self.garbage.pop();
         let (zxid, mut applied) = (entry.header.zxid, Applied::new(entry.header.zxid, entry.txn.op()));
         let mut context = Context { header: &entry.header, hints: hints.iter(), on_change };

@@ -1,12 +1,13 @@
 //! What the nodes of a tree prove about its history, without any metadata.
 
 use crate::{Node, Tree};
-use oxkeeper_types::Zxid;
+use oxkeeper_types::{StatPersisted, Zxid};
+
+pub(crate) const TOP_LEVEL_MAX: usize = 4096;
 
 /// The top-level nodes. Every notification needs them, so a very wide root is not searched.
 fn top_level(tree: &Tree) -> impl Iterator<Item = Node<'_>> {
-    const CHILDREN_MAX: usize = 4096;
-    let root = tree.node("/").filter(|root| root.num_children() <= CHILDREN_MAX);
+    let root = tree.node("/").filter(|root| root.num_children() <= TOP_LEVEL_MAX);
     root.into_iter().flat_map(|root| root.children().nodes()).filter(|node| node.stat_persisted().czxid > Zxid::ZERO)
 }
 
@@ -27,24 +28,47 @@ pub fn contradicts(old: &Tree, new: &Tree) -> bool {
 /// Transactions carry their leader's time, so two histories that share a zxid by accident differ in their timestamps.
 /// A leader of the same epoch as before has everything that it proposed.
 pub fn unproven_after(old: &Tree, new: &Tree, has_same_leader: bool) -> Option<Zxid> {
-    let last = old.last_processed();
-    let (mut shared, mut contradicted, mut has_all) = (Zxid::NONE, false, has_same_leader);
-    new.visit_all(|node| {
-        let stat = node.stat_persisted();
-        has_all |=
+    let mut comparison = Comparison::new(old, has_same_leader);
+    new.visit_all(|node| comparison.add(&node.path(), &node.stat_persisted()));
+    comparison.unproven_after(new.last_processed())
+}
+
+/// Computes [`unproven_after`] node by node, for a snapshot that is not in memory.
+pub struct Comparison<'a> {
+    old: &'a Tree,
+    shared: Zxid,
+    is_contradicted: bool,
+    has_all: bool,
+}
+
+impl Comparison<'_> {
+    pub fn new(old: &Tree, has_same_leader: bool) -> Comparison<'_> {
+        Comparison { old, shared: Zxid::NONE, is_contradicted: false, has_all: has_same_leader }
+    }
+
+    /// Takes a node of the snapshot.
+    pub fn add(&mut self, path: &str, stat: &StatPersisted) {
+        let last = self.old.last_processed();
+        self.has_all |=
             [stat.czxid, stat.mzxid, stat.pzxid].iter().any(|zxid| *zxid >= last && zxid.epoch() == last.epoch());
+
         if stat.czxid > Zxid::ZERO && stat.czxid <= last {
-            let is_same = old.node(&node.path()).map(|old| old.stat_persisted()).is_some_and(|old| {
+            let is_same = self.old.node(path).map(|old| old.stat_persisted()).is_some_and(|old| {
                 (old.czxid, old.ctime) == (stat.czxid, stat.ctime) && (stat.mzxid > last || old.mtime == stat.mtime)
             });
-            shared = shared.max(if stat.mzxid <= last { stat.mzxid } else { stat.czxid });
-            contradicted |= !is_same;
+            self.shared = self.shared.max(if stat.mzxid <= last { stat.mzxid } else { stat.czxid });
+            self.is_contradicted |= !is_same;
         }
-    });
-    if contradicted || new.last_processed() < last || (shared == Zxid::NONE && !is_pristine(old)) {
-        return Some(Zxid::NONE);
     }
-    (!has_all).then_some(shared)
+
+    /// `new_last` is the snapshot's zxid.
+    pub fn unproven_after(&self, new_last: Zxid) -> Option<Zxid> {
+        let shares_nothing = self.shared == Zxid::NONE && !is_pristine(self.old);
+        if self.is_contradicted || new_last < self.old.last_processed() || shares_nothing {
+            return Some(Zxid::NONE);
+        }
+        (!self.has_all).then_some(self.shared)
+    }
 }
 
 /// Whether no client has ever created a node or changed the root.

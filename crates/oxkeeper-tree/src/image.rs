@@ -4,11 +4,14 @@
 //! each node saves its old state (the pre-image). Nodes never move and are never renamed, so the slab lists what to
 //! write: each slot's pre-image, or its live node if it has none. The layout is ZooKeeper's
 //! (`SerializeUtils.serializeSnapshot`): sessions, ACL lists, nodes, "/". This module does no I/O.
+//!
+//! Any order is valid in which parents come first. When memory is short, a cursor therefore writes the pre-images first, and
+//! [`Tree::free_written`] frees them.
 
 use crate::acl_cache::OPEN;
 use crate::content::Content;
-use crate::memory::{PRE_IMAGE_BYTES, content_bytes};
 use crate::node::{AclIndex, NodeId};
+use crate::saved::{PreImage, SavedNodes};
 use crate::tree::Tree;
 use oxkeeper_proto::jute::Writer;
 use oxkeeper_types::{AclList, Millis, SessionId, StatPersisted, Zxid};
@@ -24,24 +27,23 @@ pub enum ImageProgress {
     Done,
 }
 
-/// Slots per table of pre-images, which is made when the first of them changes.
-const TABLE: usize = 256;
+/// A bit per slot.
+#[derive(Debug)]
+struct SlotSet(Vec<u64>);
 
-/// What a slot held when the image was frozen.
-pub(crate) enum Saved {
-    /// The slot was empty; its current node is newer than the image.
-    Absent,
-    Node(Box<PreImage>),
+impl SlotSet {
+    fn new(slots: u32) -> SlotSet {
+        SlotSet(vec![0; (slots as usize).div_ceil(64)])
+    }
+
+    fn contains(&self, slot: u32) -> bool {
+        self.0[slot as usize / 64] >> (slot % 64) & 1 == 1
+    }
+
+    fn insert(&mut self, slot: u32) {
+        self.0[slot as usize / 64] |= 1 << (slot % 64);
+    }
 }
-
-pub(crate) struct PreImage {
-    parent: NodeId,
-    content: Content,
-    stat: StatPersisted,
-    acl: AclIndex,
-}
-
-pub(crate) type SavedTable = Box<[Option<Saved>]>;
 
 pub(crate) struct Image {
     id: ImageId,
@@ -52,30 +54,24 @@ pub(crate) struct Image {
     /// Slots from here on were first used after the image was frozen.
     slots: u32,
     nodes: usize,
-    saved: Vec<Option<SavedTable>>,
-    saved_nodes: usize,
-    pub(crate) saved_bytes: usize,
+    pub(crate) saved: SavedNodes,
+    /// The slots that [`Tree::free_written`] has given up: all below a bound, and single ones above it.
+    written_below: u32,
+    written: SlotSet,
 }
 
 impl Image {
-    fn saved(&self, slot: u32) -> Option<&Saved> {
-        self.saved[slot as usize / TABLE].as_ref()?[slot as usize % TABLE].as_ref()
+    fn needs(&self, slot: u32) -> bool {
+        (self.written_below..self.slots).contains(&slot) && !self.written.contains(slot)
     }
+}
 
-    /// Saves `state` unless the slot already has a pre-image.
-    fn save(&mut self, slot: u32, state: impl FnOnce() -> Saved) {
-        if slot >= self.slots {
-            return;
-        }
-        let table = self.saved[slot as usize / TABLE].get_or_insert_with(|| (0..TABLE).map(|_| None).collect());
-        let entry = &mut table[slot as usize % TABLE];
-        if entry.is_none() {
-            if let Saved::Node(node) = entry.insert(state()) {
-                self.saved_bytes += PRE_IMAGE_BYTES + content_bytes(&node.content);
-            }
-            self.saved_nodes += 1;
-        }
-    }
+/// What a cursor has written, for [`Tree::free_written`].
+#[derive(Clone, Copy, Debug)]
+pub struct ImageMark {
+    image: ImageId,
+    next_slot: u32,
+    next_saved: usize,
 }
 
 /// How far an image was read. One image can be read by several cursors.
@@ -83,11 +79,24 @@ impl Image {
 pub struct ImageCursor {
     image: ImageId,
     at: Position,
-    /// A bit per slot that was written. Parents are written before their children, also where their slot comes later.
-    written: Vec<u64>,
+    /// Parents are written before their children, also where their slot comes later.
+    written: SlotSet,
+    /// The position in the queue of pre-images.
+    next_saved: usize,
     /// The path of the node whose children were written last.
     parent: NodeId,
     parent_path: String,
+}
+
+impl ImageCursor {
+    pub fn mark(&self) -> ImageMark {
+        let next_slot = match self.at {
+            Position::Sessions(_) | Position::Acls(_) => 0,
+            Position::Slot(slot) => slot,
+            Position::Done => u32::MAX,
+        };
+        ImageMark { image: self.image, next_slot, next_saved: self.next_saved }
+    }
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -110,6 +119,7 @@ struct Frozen<'a> {
 impl Tree {
     /// Freezes the current state as an image, to be read by [`Tree::image_next`] and dropped by [`Tree::thaw`].
     pub fn freeze(&mut self) -> ImageId {
+        assert!(!self.is_outline, "an outline was frozen");
         self.images_made += 1;
         let id = ImageId(self.images_made);
         let slots = self.nodes.slots();
@@ -121,9 +131,9 @@ impl Tree {
             acls: self.acls.iter().map(|(index, list)| (index, list.clone())).collect(),
             slots,
             nodes: self.nodes.len(),
-            saved: (0..(slots as usize).div_ceil(TABLE)).map(|_| None).collect(),
-            saved_nodes: 0,
-            saved_bytes: 0,
+            saved: SavedNodes::new(slots),
+            written_below: 0,
+            written: SlotSet::new(slots),
         });
         id
     }
@@ -131,7 +141,7 @@ impl Tree {
     /// Drops an image. Later transactions and [`Tree::free_thawed`] free its pre-images.
     pub fn thaw(&mut self, id: ImageId) {
         let at = self.images.iter().position(|image| image.id == id).unwrap_or_else(|| panic!("{id:?} is not frozen"));
-        self.garbage.extend(self.images.remove(at).saved.into_iter().flatten());
+        self.garbage.extend(self.images.remove(at).saved.into_tables());
     }
 
     /// Frees a few thousand pre-images of thawed images. Returns whether more are left.
@@ -139,6 +149,29 @@ impl Tree {
         const TABLES: usize = 16;
         self.garbage.truncate(self.garbage.len().saturating_sub(TABLES));
         !self.garbage.is_empty()
+    }
+
+    /// Frees the pre-images that a cursor has written, and saves no more for the nodes that it has passed. No other cursor may
+    /// read the image afterwards. It does nothing if the image is gone.
+    pub fn free_written(&mut self, mark: ImageMark) {
+        let Some(image) = self.images.iter_mut().find(|image| image.id == mark.image) else { return };
+
+        image.written_below = image.written_below.max(mark.next_slot);
+        while let Some(slot) = image.saved.dequeue_before(mark.next_saved) {
+            image.written.insert(slot);
+        }
+    }
+
+    /// Drops the image or view with the most saved bytes. Its reader notices through [`Tree::has_image`] or [`Tree::view`].
+    pub fn abandon_largest_reader(&mut self) {
+        let image = self.images.iter().map(|image| image.saved.bytes).zip(0..).max();
+        let view = self.views.iter().map(|(_, undo)| undo.bytes).zip(0..).max();
+
+        match image.max(view) {
+            Some((_, at)) if image >= view => drop(self.images.remove(at)),
+            Some((_, at)) => drop(self.views.remove(at)),
+            None => {}
+        }
     }
 
     /// Whether the image belongs to this tree. It does not after the tree was replaced.
@@ -180,46 +213,53 @@ impl Tree {
     }
     /// How many slots changed since the image was frozen: what it costs in memory.
     pub fn image_changed(&self, id: ImageId) -> usize {
-        self.image(id).saved_nodes
+        self.image(id).saved.count
     }
     /// A cursor at the image's first byte.
     pub fn image_cursor(&self, id: ImageId) -> ImageCursor {
-        let written = vec![0; (self.image(id).slots as usize).div_ceil(64)];
+        let written = SlotSet::new(self.image(id).slots);
         let (parent, parent_path) = (NodeId::ROOT, String::new());
-        ImageCursor { image: id, at: Position::Sessions(0), written, parent, parent_path }
+        ImageCursor { image: id, at: Position::Sessions(0), written, next_saved: 0, parent, parent_path }
     }
 
     /// Saves the pre-image of a node that is about to change or be deleted, for each image that lacks it.
     #[inline]
-    pub(crate) fn save_for_images(&mut self, id: NodeId) {
+    pub(crate) fn save_for_images(&mut self, id: NodeId, is_deleted: bool) {
         if !self.images.is_empty() {
-            self.save_for_images_slow(id);
+            self.save_for_images_slow(id, is_deleted);
         }
     }
 
-    fn save_for_images_slow(&mut self, id: NodeId) {
+    fn save_for_images_slow(&mut self, id: NodeId, is_deleted: bool) {
         let stat = self.stat_persisted(id);
         let node = self.nodes.get(id.0);
-        for image in &mut self.images {
-            image.save(id.0, || {
-                let (parent, content, acl) = (node.parent, node.content.clone(), node.acl);
-                Saved::Node(Box::new(PreImage { parent, content, stat, acl }))
-            });
+        // The paths of its former children may still need its name. Every parent has an extension.
+        let keeps_name = is_deleted && node.link.extension().is_some();
+
+        for image in self.images.iter_mut().filter(|image| id.0 < image.slots) {
+            let is_needed = image.needs(id.0);
+            if is_needed || keeps_name {
+                image.saved.save(id.0, is_deleted, || {
+                    let content =
+                        if is_needed { node.content.clone() } else { Content::new(node.content.name(), None, None) };
+                    Some(Box::new(PreImage { parent: node.parent, content, stat, acl: node.acl }))
+                });
+            }
         }
     }
 
     /// Records that a slot was empty when the images were frozen.
     #[inline]
     pub(crate) fn note_created_for_images(&mut self, id: NodeId) {
-        for image in &mut self.images {
-            image.save(id.0, || Saved::Absent);
+        for image in self.images.iter_mut().filter(|image| image.needs(id.0)) {
+            image.saved.save(id.0, true, || None);
         }
     }
 
     fn frozen<'a>(&'a self, image: &'a Image, slot: u32) -> Option<Frozen<'a>> {
-        match image.saved(slot) {
-            Some(Saved::Absent) => None,
-            Some(Saved::Node(pre)) => {
+        match image.saved.get(slot) {
+            Some(saved) => {
+                let pre = saved.node.as_ref()?;
                 Some(Frozen { parent: pre.parent, content: &pre.content, acl: pre.acl, stat: pre.stat })
             }
             None => self.nodes.try_get(slot).map(|node| Frozen {
@@ -255,21 +295,51 @@ impl Tree {
         if cursor.at == Position::Done { ImageProgress::Done } else { ImageProgress::More }
     }
 
+    /// Like [`Tree::image_next`], but begins with the nodes that have changed, so that [`Tree::free_written`] can free them.
+    pub fn image_next_saved_first(
+        &self,
+        cursor: &mut ImageCursor,
+        out: &mut Vec<u8>,
+        bytes_wanted: usize,
+    ) -> ImageProgress {
+        /// Bounds the work for pre-images that need no output, here and when they are freed.
+        const SLOTS_MAX: usize = 8192;
+
+        let image = self.image(cursor.image);
+        let end = out.len().saturating_add(bytes_wanted.max(1));
+
+        // The sessions, the ACLs and the root come first.
+        if matches!(cursor.at, Position::Slot(1..)) {
+            for slot in (cursor.next_saved..).map_while(|position| image.saved.queued(position)).take(SLOTS_MAX) {
+                self.write_slot(image, cursor, slot, &mut Writer::new(out));
+                cursor.next_saved += 1;
+                if out.len() >= end {
+                    return ImageProgress::More;
+                }
+            }
+        }
+
+        let rest = end - out.len();
+        self.image_next(cursor, out, rest)
+    }
+
     /// Writes the node in a slot, and before it those of its ancestors that are not written yet.
     fn write_slot(&self, image: &Image, cursor: &mut ImageCursor, slot: u32, w: &mut Writer<'_>) {
-        let is_written = |cursor: &ImageCursor, slot: u32| cursor.written[slot as usize / 64] >> (slot % 64) & 1 == 1;
-        if is_written(cursor, slot) {
+        if cursor.written.contains(slot) {
             return;
         }
-        let Some(frozen) = self.frozen(image, slot) else { return };
-        if slot == NodeId::ROOT.0 || is_written(cursor, frozen.parent.0) {
+        let Some(frozen) = self.frozen(image, slot) else {
+            // Once the pre-image is freed, nothing else shows that the slot was empty.
+            return cursor.written.insert(slot);
+        };
+        if slot == NodeId::ROOT.0 || cursor.written.contains(frozen.parent.0) {
             self.write_node(image, cursor, slot, &frozen, w);
             return;
         }
         let mut chain = vec![(slot, frozen)];
         loop {
             let parent = chain.last().expect("the chain starts with the node itself").1.parent.0;
-            if is_written(cursor, parent) {
+            if cursor.written.contains(parent) {
                 break;
             }
             let frozen = self.frozen(image, parent);
@@ -282,7 +352,7 @@ impl Tree {
     }
 
     fn write_node(&self, image: &Image, cursor: &mut ImageCursor, slot: u32, node: &Frozen<'_>, w: &mut Writer<'_>) {
-        cursor.written[slot as usize / 64] |= 1 << (slot % 64);
+        cursor.written.insert(slot);
         if slot == NodeId::ROOT.0 {
             w.string("");
         } else {

@@ -4,6 +4,7 @@
 //! Input may arrive in chunks of any size. File headers, seals and trailers are the caller's concern.
 
 use crate::acl_cache::OPEN;
+use crate::digest::node_digest;
 use crate::node::{AclIndex, NodeId};
 use crate::tree::{NewNode, Tree, TreeOptions};
 use hashbrown::HashMap;
@@ -66,6 +67,7 @@ enum Phase {
 /// Builds a tree from the body of a snapshot.
 pub struct ImageLoader {
     tree: Tree,
+    memory_max: u64,
     phase: Phase,
     /// The start of an incomplete record.
     carry: Vec<u8>,
@@ -85,7 +87,7 @@ pub struct ImageLoader {
 type Step = Result<(), LoadErrorKind>;
 
 /// Guards nodes whose list is unknown. An empty list would allow everything.
-fn nobody_acl() -> [Acl; 1] {
+pub(crate) fn nobody_acl() -> [Acl; 1] {
     [Acl::new(Perms(0), Id::anyone())]
 }
 
@@ -97,8 +99,15 @@ impl From<DecodeError> for LoadErrorKind {
 
 impl ImageLoader {
     pub fn new(options: TreeOptions) -> ImageLoader {
+        ImageLoader::within(options, u64::MAX)
+    }
+
+    /// A loader that keeps only [an outline](Tree::is_outline) once the tree needs more than `memory_max`. It still decodes
+    /// every record and computes the digest, but no longer checks that the nodes form a tree.
+    pub fn within(options: TreeOptions, memory_max: u64) -> ImageLoader {
         ImageLoader {
             tree: Tree::empty(options),
+            memory_max,
             phase: Phase::SessionCount,
             carry: Vec::new(),
             at: 0,
@@ -168,6 +177,11 @@ impl ImageLoader {
                 Err(kind) => return Err(self.error(kind)),
             }
         }
+
+        if !self.tree.is_outline && self.tree.memory().needed() > self.memory_max {
+            self.acls.clear();
+            self.tree.reduce_to_outline();
+        }
         Ok(taken)
     }
 
@@ -191,9 +205,11 @@ impl ImageLoader {
                 let id = r.long()?;
                 let at = r.position();
                 let list = read_acl_list(r)?.ok_or(DecodeError::Null { at })?;
-                let index = self.tree.acls.intern(&list);
-                if let Some(earlier) = self.acls.insert(id, index) {
-                    self.tree.acls.release(earlier);
+                if !self.tree.is_outline {
+                    let index = self.tree.acls.intern(&list);
+                    if let Some(earlier) = self.acls.insert(id, index) {
+                        self.tree.acls.release(earlier);
+                    }
                 }
                 self.phase = Phase::Acls(left - 1);
             }
@@ -215,7 +231,11 @@ impl ImageLoader {
         if Owner::from_raw(stat.ephemeral_owner, self.tree.options.owner_rules).is_err() {
             return Err(LoadErrorKind::UnknownOwner { path: path.into_owned(), raw: stat.ephemeral_owner });
         }
-        self.insert(&path, data, acl, stat)?;
+        if self.tree.is_outline {
+            self.skip(&path, data, stat);
+        } else {
+            self.insert(&path, data, acl, stat)?;
+        }
         self.last_path.clear();
         self.last_path.push_str(&path);
         let bytes = data.map_or(0, <[u8]>::len);
@@ -223,6 +243,15 @@ impl ImageLoader {
             self.longest = (path.into_owned(), bytes);
         }
         Ok(())
+    }
+
+    fn skip(&mut self, path: &str, data: Option<&[u8]>, stat: StatPersisted) {
+        if self.tree.covers(path) {
+            self.tree.digest.replace(0, node_digest(path, data, &stat) as u32);
+        }
+        if self.tree.outline_needs(path) {
+            self.tree.add_to_outline(path, None, &nobody_acl(), stat);
+        }
     }
 
     fn insert(&mut self, path: &str, data: Option<&[u8]>, acl: i64, stat: StatPersisted) -> Step {

@@ -9,10 +9,8 @@ use oxkeeper_types::Acl;
 
 /// A node's slot, and its entry in an index that is half full.
 const SLOT_BYTES: usize = Slab::<Record>::SLOT_BYTES + 16;
-/// The mean of a slot and a pre-image, so that twice [`Memory::live`] covers a tree whose every node is saved.
-const NODE_BYTES: usize = (SLOT_BYTES + PRE_IMAGE_BYTES) / 2;
-/// A pre-image and its entry in the image's table.
-pub(crate) const PRE_IMAGE_BYTES: usize = 112;
+/// A pre-image and its entries in the image's table and queue.
+pub(crate) const PRE_IMAGE_BYTES: usize = 128;
 /// The session table's entry, and those of the expiry buckets.
 const SESSION_BYTES: usize = 128;
 /// The pointer to a shared buffer, and the block with its reference counts.
@@ -26,16 +24,16 @@ pub struct Memory {
     pub live: u64,
     /// The slots of deleted nodes, which only new nodes can reuse.
     pub vacant: u64,
-    /// The old states of nodes that have changed since a snapshot in progress began.
+    /// The old states of nodes that have changed since a snapshot or a large read in progress began.
     pub saved: u64,
     /// Encoded listings, which [`Tree::trim_listings`] bounds.
     pub listings: u64,
 }
 
 impl Memory {
-    /// With room for a second copy, which receiving a snapshot needs, and writing one while every node changes.
+    /// What counts against a server's memory budget.
     pub fn needed(&self) -> u64 {
-        2 * self.live + self.vacant
+        self.live + self.vacant
     }
 }
 
@@ -63,14 +61,16 @@ impl Tree {
     pub fn memory(&self) -> Memory {
         let (nodes, extensions) = (self.nodes.len(), self.extensions.len());
         let extension_bytes = Slab::<Extension>::SLOT_BYTES;
-        let slots = nodes * NODE_BYTES + extensions * extension_bytes + self.sessions.len() * SESSION_BYTES;
+        let slots = nodes * SLOT_BYTES + extensions * extension_bytes + self.sessions.len() * SESSION_BYTES;
         let vacant = (self.nodes.slots() as usize - nodes) * SLOT_BYTES
             + (self.extensions.slots() as usize - extensions) * extension_bytes;
         let segments = self.segments.slab.len() * Slab::<Segment>::SLOT_BYTES;
+        let for_images: usize = self.images.iter().map(|image| image.saved.bytes).sum();
+        let for_views: usize = self.views.iter().map(|(_, undo)| undo.bytes).sum();
         Memory {
             live: (slots + segments + self.content_bytes + self.acls.bytes()) as u64,
             vacant: vacant as u64,
-            saved: self.images.iter().map(|image| image.saved_bytes as u64).sum(),
+            saved: (for_images + for_views) as u64,
             listings: self.segments.cached_bytes() as u64,
         }
     }

@@ -7,11 +7,12 @@ use crate::acl_cache::{AclCache, OPEN};
 use crate::content::{Content, Modified};
 use crate::digest::{self, ContentCrc, DigestState};
 use crate::ephemeral::Owned;
-use crate::image::{Image, SavedTable};
+use crate::image::Image;
 use crate::index::Index;
 use crate::memory::content_bytes;
 use crate::node::{AclIndex, Extension, Link, NodeId, Record};
 use crate::quota::Quotas;
+use crate::saved::SavedTable;
 use crate::segment::Segments;
 use crate::sessions::Sessions;
 use crate::slab::Slab;
@@ -39,6 +40,7 @@ impl Default for TreeOptions {
 /// The replicated state: znodes and sessions. Reads take `&self`, transactions `&mut self`.
 pub struct Tree {
     pub(crate) options: TreeOptions,
+    pub(crate) is_outline: bool,
     pub(crate) nodes: Slab<Record>,
     pub(crate) extensions: Slab<Extension>,
     pub(crate) segments: Segments,
@@ -112,6 +114,7 @@ impl Tree {
             sessions: Sessions::default(),
             quotas: Quotas::default(),
             digest: DigestState::new(options.digest_enabled),
+            is_outline: false,
             images: Vec::new(),
             images_made: 0,
             garbage: Vec::new(),
@@ -242,7 +245,7 @@ impl Tree {
 
     /// Changes a node, saving its pre-image and updating the digest.
     pub(crate) fn change(&mut self, id: NodeId, path: &str, change: impl FnOnce(&mut Tree)) {
-        self.save_for_images(id);
+        self.save_for_images(id, false);
         self.save_for_views(id);
         change(self);
         self.rehash(id, path);
@@ -331,7 +334,7 @@ impl Tree {
     pub(crate) fn unlink(&mut self, id: NodeId, path: &str) -> Record {
         assert_ne!(id, NodeId::ROOT, "the root cannot be removed");
         assert_eq!(self.num_children(id), 0, "{path} is removed while it has children");
-        self.save_for_images(id);
+        self.save_for_images(id, true);
         self.note_deleted_for_views(id);
         self.grow_ancestors(id, -1, -(self.record(id).content.data_len() as i64));
         self.digest.replace(self.record(id).digest, 0);

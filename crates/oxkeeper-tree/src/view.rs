@@ -4,6 +4,7 @@
 //! before it changes anything. Until then the tree itself is the view. Afterwards the first change of each node saves its
 //! previous state, so a view costs only what changes while it is in use. Unlike an image, it supports lookups and listings.
 
+use crate::memory::content_bytes;
 use crate::node::{Extension, NodeId, Record};
 use crate::segment::{EncodedNames, FEW_NAMES};
 use crate::tree::Tree;
@@ -21,13 +22,17 @@ pub(crate) struct Undo {
     nodes: BTreeMap<u32, Option<SavedNode>>,
     /// The nodes of the view that the index no longer has, by the parent's slot.
     deleted: BTreeMap<u32, BTreeMap<Box<str>, NodeId>>,
+    pub(crate) bytes: usize,
 }
+
+/// An entry of [`Undo::nodes`], whose pages may be half empty.
+const ENTRY_BYTES: usize = 2 * size_of::<SavedNode>();
 
 static UNCHANGED: Undo = Undo::new();
 
 impl Undo {
     const fn new() -> Undo {
-        Undo { nodes: BTreeMap::new(), deleted: BTreeMap::new() }
+        Undo { nodes: BTreeMap::new(), deleted: BTreeMap::new(), bytes: 0 }
     }
 }
 
@@ -126,15 +131,22 @@ impl Tree {
         let extension = self.extension(id).cloned();
         let record = self.nodes.get(id.0);
         let acl = self.acls.list(record.acl);
+        let sharers = if record.content.shared().is_some() { self.views.len() } else { 1 };
+
         for (_, undo) in &mut self.views {
-            let save = || SavedNode { record: record.clone(), extension: extension.clone(), acl: acl.clone() };
-            undo.nodes.entry(id.0).or_insert_with(|| Some(save()));
+            undo.nodes.entry(id.0).or_insert_with(|| {
+                undo.bytes += ENTRY_BYTES + content_bytes(&record.content) / sharers;
+                Some(SavedNode { record: record.clone(), extension: extension.clone(), acl: acl.clone() })
+            });
         }
     }
 
     pub(crate) fn note_created_for_views(&mut self, id: NodeId) {
         for (_, undo) in &mut self.views {
-            undo.nodes.entry(id.0).or_insert(None);
+            undo.nodes.entry(id.0).or_insert_with(|| {
+                undo.bytes += ENTRY_BYTES;
+                None
+            });
         }
     }
 

@@ -263,6 +263,10 @@ impl Zab {
     pub fn is_degraded(&self) -> bool {
         self.core.health.is_degraded()
     }
+    /// Whether a truncation or a snapshot installation is pending. No election begins meanwhile.
+    pub fn is_replacing(&self) -> bool {
+        self.core.disk.is_replacing()
+    }
     /// The quorum rule in force.
     pub fn quorums(&self) -> &crate::quorum::Quorums {
         self.core.quorums()

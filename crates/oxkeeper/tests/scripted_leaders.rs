@@ -4,9 +4,10 @@ use crate::processes::*;
 use crate::scripted::*;
 use bytes::Bytes;
 use oxkeeper_client::CreateMode;
-use oxkeeper_proto::quorum::{Forwarded, Packet};
+use oxkeeper_proto::jute::Writer;
+use oxkeeper_proto::quorum::{Forwarded, Packet, SNAP_SIGNATURE};
 use oxkeeper_proto::txn::{DIGEST_VERSION, Txn, TxnDigest, TxnEntry, TxnHeader};
-use oxkeeper_types::{Epoch, OpCode, SessionId, Zxid};
+use oxkeeper_types::{Epoch, OpCode, SessionId, StatPersisted, Zxid};
 use std::time::{Duration, Instant};
 
 /// More ticks than any test takes.
@@ -95,6 +96,53 @@ fn a_corrupt_log_is_not_truncated_and_a_snapshot_is_requested() {
     drop(link);
     std::fs::write(&log, &bytes).unwrap();
     trio.start_again(1);
+    assert_eq!(leader.accept().lead(4).last_zxid, last);
+}
+
+/// A snapshot stream of 16 MB whose last node has no parent.
+fn snapshot_with_an_orphan() -> Vec<u8> {
+    let mut bytes = Vec::new();
+    let mut writer = Writer::new(&mut bytes);
+    // No sessions and no ACLs.
+    writer.count(0);
+    writer.count(0);
+
+    let children = (0..14).map(|n| format!("/{n}"));
+    for path in [String::new()].into_iter().chain(children).chain(["/missing/orphan".into()]) {
+        writer.string(&path);
+        writer.buffer(Some(&vec![0; 1_000_000]));
+        writer.long(-1);
+        writer.stat_persisted(&StatPersisted::default());
+    }
+
+    writer.string("/");
+    writer.string(SNAP_SIGNATURE);
+    bytes
+}
+
+#[test]
+fn a_bad_snapshot_loses_nothing_when_there_is_no_memory_for_two_trees() {
+    let mut trio = follower("one-tree", FOR_EVER, FOR_EVER, "memoryLimitInMb=24");
+    history(&trio, |name| name.starts_with("snapshot.") || name.starts_with("log."));
+    let leader = Candidate::of(&trio);
+    trio.start_again(1);
+    let snap = Packet::Snap { zxid: Zxid::new(Epoch(1), 9) };
+    let stream = snapshot_with_an_orphan();
+
+    // An incomplete one does not cost the tree.
+    let mut link = leader.accept();
+    let last = link.lead(2).last_zxid;
+    link.send(&snap);
+    link.send_bytes(&stream[..stream.len() - 100]);
+    drop(link);
+    let mut link = leader.accept();
+    assert_eq!(link.lead(3).last_zxid, last);
+    assert!(!trio.log(1).contains("dropping the old one"));
+
+    link.send(&snap);
+    link.send_bytes(&stream);
+    trio.wait_for_log(1, "restarting with the previous data");
+    link.closed();
     assert_eq!(leader.accept().lead(4).last_zxid, last);
 }
 

@@ -67,7 +67,7 @@ def test_a_full_server_serves_what_does_not_grow(scope):
     assert f"os.memory.max={LIMIT_MIB}MB" in server.query("envi")
     client = Pipeline(server)
     count = client.until_refused(lambda n: create(f"/{n}", VALUE), 1)
-    assert count * VALUE >= 40 * MIB, count
+    assert count * VALUE >= 88 * MIB, count
     assert metric(server, 'oxkeeper_memory_used_bytes{part="tree"}') > 0.99 * metric(server, "oxkeeper_memory_budget_bytes")
     equal([kind for kind in events(server) if "memory" in kind], ["memory_low", "memory_full"])
 
@@ -83,6 +83,9 @@ def test_a_full_server_serves_what_does_not_grow(scope):
     check = subprocess.run([BINARY, "check", server.config], capture_output=True, text=True, check=False).stdout
     assert f"the limit is {LIMIT_MIB} MiB, set by memoryLimitInMb" in check and "raise the limit" in check, check
     server.lines.append("memoryLimitInMb=48")
+    server.configure()
+    check = subprocess.run([BINARY, "check", server.config], capture_output=True, text=True, check=False).stdout
+    assert "NO-GO" in check and "creates will be refused" in check, check
     client = Pipeline(server.start().ready())
     equal(client.run([get(f"/{count - 1}"), watch("/2"), put("/2", VALUE), create("/x"), delete("/2")]), [0, 0, 0, REFUSED, 0])
 
@@ -91,7 +94,7 @@ def test_small_nodes(scope):
     server = Server(scope, LIMITED).start().ready()
     client, batch = Pipeline(server), 500
     count = batch * client.until_refused(lambda n: multi(*[create(f"/{n * batch + k}") for k in range(batch)]), 4)
-    assert count > 300_000, count
+    assert count > 700_000, count
     rewrites = (multi(*[put(f"/{n + k}", 0) for k in range(batch)]) for n in range(0, count, batch))
     snapshot_while(server, lambda: equal({client.one(request) for request in rewrites}, {0}))
     check_peak(server)
@@ -235,7 +238,7 @@ def test_an_ensemble_fills_and_synchronises_a_follower(scope):
     servers = trio(scope, LIMITED, "snapCount=500")
     clients = [Pipeline(server) for server in servers * 4]
     counts = in_parallel(lambda k: clients[k].until_refused(lambda n: create(f"/{k}-{n}", VALUE), 8), range(len(clients)))
-    assert sum(counts) * VALUE >= 40 * MIB, counts
+    assert sum(counts) * VALUE >= 88 * MIB, counts
 
     def rewrite(k):
         for start in range(0, counts[k], 8):
@@ -277,7 +280,7 @@ def test_a_leader_with_less_memory_hands_over(scope):
     start_all(servers)
     wait("its leadership", lambda: move_leader(servers, small))
     client = Pipeline(small)
-    equal({client.one(create(f"/{n}", VALUE)) for n in range(600)}, {0})
+    equal({client.one(create(f"/{n}", VALUE)) for n in range(1200)}, {0})
     assert by_role(servers)[0] is not small
 
 

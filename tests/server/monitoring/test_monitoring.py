@@ -197,7 +197,7 @@ def test_full_snapshot_disk(e):
 
 def test_growing_tree(e):
     session = Client(e.leader.port)
-    for number in range(32):
+    for number in range(57):
         session.call(wire.create(f"/large-{number}", bytes(500_000), ephemeral=True))
     e.expect(e.traffic, MemoryLow=e.servers)
     session.close()

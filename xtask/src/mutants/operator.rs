@@ -9,7 +9,7 @@ pub const MUTANTS: &[Mutant] = &[
         like: "",
         edits: &[(
             "server/src/persistence/replacement.rs",
-            "retention.kept_after(&state.tree, snapshot, new_last)",
+            "retention.kept_after_with(old, snapshot, new_last, compare)",
             "None",
         )],
     },

@@ -232,8 +232,9 @@ impl Admission {
     }
 
     /// Zab has started the repair that was requested.
-    pub fn on_repair_started(&mut self) {
-        self.repair = None;
+    /// A snapshot that was requested for another reason does not replace a repair in which this server must abstain.
+    pub fn on_repair_started(&mut self, is_degraded: bool) {
+        self.repair.take_if(|abstain| is_degraded || !*abstain);
     }
 
     #[inline]

@@ -116,7 +116,7 @@ impl SlicedRead {
 
     fn run_slice(&mut self, state: &State, context: ReadContext<impl WatchAccess>, shares: bool) -> Slice {
         let view = if self.reads_current_tree() { Some(state.tree.current_view()) } else { state.tree.view(self.view) };
-        let Some(view) = view else { return Slice::ViewLost };
+        let Some(view) = view.filter(|_| !state.tree.is_outline()) else { return Slice::ViewLost };
         let mut chunk = Vec::new();
         let mut splices = Splices::default();
         let reading = Reading::new(state, view, context, shares.then_some(&mut splices));

@@ -46,7 +46,7 @@ impl Budgets {
         if self.has_warned && !was_low {
             let [tree, watches, connections] = memory.uses().map(|(_, bytes)| bytes >> 20);
             let text = format!(
-                "memory is running low: of a budget of {} MiB, the tree and its copy need {tree} MiB, watches {watches} MiB \
+                "memory is running low: of a budget of {} MiB, the tree needs {tree} MiB, watches {watches} MiB \
                  and connections {connections} MiB. Delete nodes, or raise the limit of {} MiB set by {}",
                 limit.budget() >> 20,
                 limit.bytes >> 20,

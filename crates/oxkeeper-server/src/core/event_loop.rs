@@ -7,6 +7,7 @@ use crate::core::leases;
 use crate::core::outboxes::Outboxes;
 use crate::core::probe::{Connections, Probe};
 use crate::core::replica::CoreReplica;
+use crate::core::saved_nodes::SavedNodesPause;
 use crate::core::transfer::Transfers;
 use crate::observability::audit_log::AuditQueue;
 use crate::observability::metrics::Metrics;
@@ -75,6 +76,7 @@ pub(crate) struct EventLoop<R = Replica> {
     /// The first transaction after which the digest differed.
     first_mismatch: Option<Zxid>,
     budgets: Budgets,
+    saved_pause: SavedNodesPause,
     /// In the current round.
     began_serving: bool,
 }
@@ -98,6 +100,7 @@ impl<R: CoreReplica + 'static> EventLoop<R> {
             digest_log: RateLog::new(DIGEST_LOG_INTERVAL),
             first_mismatch: None,
             budgets: Budgets::default(),
+            saved_pause: SavedNodesPause::new(share.serving.options.tick),
             began_serving: false,
             share,
         }
@@ -190,6 +193,7 @@ impl<R: CoreReplica + 'static> EventLoop<R> {
         self.transfers.limit_held(&self.share.queue.transfer, submitted_bytes);
         self.log_quotas(now.monotonic);
         self.budgets.log_refusals(self.replica.shortage(), &self.share.queue.incidents.journal, now.monotonic);
+        self.review_snapshot_pause(now.monotonic);
         self.deliver(began.micros);
         self.dispatch();
         self.probe.dispatched();
@@ -297,6 +301,13 @@ impl<R: CoreReplica + 'static> EventLoop<R> {
         let now = locked.now;
         self.replica.apply(&mut state, &mut watches, now, &mut self.effects);
         self.budgets.measure(&self.share.queue.memory, &state.tree, &mut watches, now.monotonic);
+        while self.share.queue.memory.has_saved_too_much() {
+            tracing::warn!(
+                "abandoning a snapshot or a large read: memory is short, and it does not keep up with the writes"
+            );
+            state.tree.abandon_largest_reader();
+            self.budgets.measure(&self.share.queue.memory, &state.tree, &mut watches, now.monotonic);
+        }
         drop(watches);
         let applied = state.tree.last_processed();
         self.deliver(locked.micros);
@@ -309,7 +320,22 @@ impl<R: CoreReplica + 'static> EventLoop<R> {
             audit.put(now.wall, &mut self.effects.io.audited);
         }
         self.log_digest_mismatches(now.monotonic);
+        self.review_snapshot_pause(now.monotonic);
         self.dispatch();
+    }
+
+    fn review_snapshot_pause(&mut self, now: Millis) {
+        let CoreQueue { memory, write_pause, .. } = &*self.share.queue;
+        let pause = self.saved_pause.decide(memory.pause_for_saved(), memory.saved(), now);
+        if pause == memory.snapshot_pause.get() {
+            return;
+        }
+
+        memory.snapshot_pause.set(pause);
+        // In an ensemble, flow control combines it with the other reasons for a pause.
+        if self.peers.is_none() {
+            write_pause.set(pause);
+        }
     }
 
     /// Dispatches the outputs for the disk and the peers.
@@ -426,8 +452,8 @@ impl<R: CoreReplica + 'static> Core for EventLoop<R> {
         is_last
     }
     fn next_deadline(&self) -> Millis {
-        let replica = self.replica.next_deadline();
-        self.peers.as_ref().and_then(Peers::next_deadline).map_or(replica, |peers| peers.min(replica))
+        let others = [self.peers.as_ref().and_then(Peers::next_deadline), self.saved_pause.next_deadline()];
+        others.into_iter().flatten().fold(self.replica.next_deadline(), Millis::min)
     }
 }
 

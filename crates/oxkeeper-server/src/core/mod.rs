@@ -7,6 +7,7 @@ mod outboxes;
 mod probe;
 mod read_metrics;
 pub mod replica;
+mod saved_nodes;
 mod transfer;
 
 #[doc(hidden)]

@@ -1,6 +1,6 @@
 //! Slows writers before a queue reaches the limit at which a connection would be closed.
 //!
-//! A server applies the strictest pause that its disk, its followers' queues or its leader asks for, and passes it on to its
+//! A server applies the strictest pause that its disk, its snapshots, its followers' queues or its leader asks for, and passes it on to its
 //! learners. A lagging learner receives it late, but the commits of its own writes are just as late, so it adds no more than
 //! [`IN_FLIGHT_BYTES_MAX`](crate::shared::write_pause::IN_FLIGHT_BYTES_MAX).
 
@@ -32,7 +32,7 @@ impl FlowControl {
 
     /// Call this after each flush. `has_backlog` is whether that left anything queued.
     pub fn review(&mut self, shared: &PeerShared, has_backlog: bool, clock: Clock) {
-        let mut needed = shared.server.history.backlog.needed_pause();
+        let mut needed = shared.server.history.backlog.needed_pause().max(shared.core.memory.snapshot_pause.get());
         let is_notified = shared.has_new_pause.load(Relaxed) && shared.has_new_pause.swap(false, Acquire);
         if needed == WritePause::None && !has_backlog && !is_notified && self.next_review.is_none() {
             return;

@@ -1,5 +1,6 @@
 //! Reads the log for a learner that is too far behind for Zab's in-memory window (QP064).
 
+use super::catch_up::held_bytes;
 use super::shared::PeerShared;
 use crate::shared::core_queue::to_core;
 use crate::util::lock::lock;
@@ -37,12 +38,14 @@ fn report(shared: &PeerShared, link: LinkId, after: Zxid, read: StorageResult<Op
 }
 
 /// The durable transactions after `after`. `None` means that a snapshot must be sent: they exceed `snapshotSizeFactor`
-/// times the newest snapshot, or `after` is neither in the log nor the start of the history.
+/// times the newest snapshot or the free memory, or `after` is neither in the log nor the start of the history.
 fn read(shared: &PeerShared, after: Zxid) -> StorageResult<Option<Vec<(Zxid, TxnBytes)>>> {
     let server = &shared.server;
     let snapshots = list_snapshots(&*server.disk, &server.files.dirs.snapshots)?;
     let newest = snapshots.first().map_or(0, |snapshot| snapshot.length);
     let bytes_max = (newest as f64 * shared.options.history_factor) as u64;
+    // Both members hold all of them at once, and the leader also in encoded form.
+    let mut room = shared.core.memory.lag_max() / 2;
     let through = Zxid(server.history.synced.load(Acquire));
     let mut log = LogReader::open(server.disk.clone(), &server.files.dirs.logs, after)?.with_snapshots(&snapshots);
     let (mut txns, mut bytes, mut first) = (Vec::new(), 0, true);
@@ -63,6 +66,8 @@ fn read(shared: &PeerShared, after: Zxid) -> StorageResult<Option<Vec<(Zxid, Txn
         if bytes_max > 0 && bytes > bytes_max {
             return Ok(None);
         }
+        let Some(left) = room.checked_sub(held_bytes(record.body.len())) else { return Ok(None) };
+        room = left;
         txns.push((record.zxid, TxnBytes::copy_from_slice(&record.body)));
     }
     Ok((!first).then_some(txns))

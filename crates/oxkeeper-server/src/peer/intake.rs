@@ -6,6 +6,7 @@
 //! so that earlier commits are queued even if its usual reader is late.
 
 use super::auth::log_accepted;
+use super::catch_up::HeldTxns;
 use super::handshake::Handshake;
 use super::link::{PeerLink, Side};
 use super::shared::PeerShared;
@@ -105,7 +106,7 @@ impl Intake {
         Ok(())
     }
 
-    /// Back-pressure: input stays in the socket while the disk lags. After a long wait the peer appears silent, but by
+    /// Back-pressure: input stays in the socket while the log or a snapshot lags. After a long wait the peer appears silent, but by
     /// then the local disk counts as stalled too.
     fn wait_for_the_disk(&self) {
         while self.is_disk_behind() && self.link.is_open() && self.shared.core.supervisor.sleep(DISK_PAUSE) {}
@@ -114,7 +115,11 @@ impl Intake {
     /// A leader needs its learners' ACKs, so it pauses their writers instead, and stops reading only if that has no effect.
     fn is_disk_behind(&self) -> bool {
         let backlog = &self.shared.server.history.backlog;
-        if self.link.side == Side::Leader { backlog.is_overrun() } else { backlog.is_full() }
+        let for_snapshots = self.shared.core.memory.snapshot_pause.get();
+        match self.link.side {
+            Side::Leader => backlog.is_overrun() || for_snapshots == WritePause::All,
+            Side::Learner(_) => backlog.is_full() || for_snapshots != WritePause::None,
+        }
     }
 
     /// Reads once and returns the number of bytes. An error ends the link.
@@ -195,6 +200,7 @@ struct FrameDecoder {
     events: Vec<QueuedEvent>,
     /// A raw snapshot stream is being received.
     snapshot: Option<SnapshotReceiver>,
+    held: HeldTxns,
     /// The socket has a read timeout.
     has_timeout: bool,
     /// Why the link has ended.
@@ -295,6 +301,9 @@ impl FrameDecoder {
                         self.events.push(CoreEvent::Input(oxkeeper_replica::Input::Tick).into());
                         continue;
                     }
+                    if link.side != Side::Leader && !self.held.admit(&packet, &shared.core.memory) {
+                        return Err(self.request_snapshot());
+                    }
                     self.has_pinged |= matches!(packet, Packet::Ping { .. });
                     let snap = match packet {
                         Packet::Snap { zxid } if link.side != Side::Leader => Some(zxid),
@@ -303,7 +312,8 @@ impl FrameDecoder {
                     self.events.pop_if(|previous| supersedes(&packet, previous));
                     self.events.push(to_core(Input::Packet { link: link.id, packet }));
                     if let Some(zxid) = snap {
-                        self.snapshot = Some(SnapshotReceiver::begin(&shared.server, link.address, zxid)?);
+                        let room = shared.core.memory.second_tree_max();
+                        self.snapshot = Some(SnapshotReceiver::begin_within(&shared.server, link.address, zxid, room)?);
                         break;
                     }
                 }
@@ -312,11 +322,23 @@ impl FrameDecoder {
         Ok(stream.len() - rest.len())
     }
 
+    /// Returns why the link ends.
+    #[cold]
+    fn request_snapshot(&mut self) -> String {
+        tracing::warn!(
+            "there is no memory for the transactions that this server has missed; requesting a snapshot instead. If this \
+             repeats, raise the memory limit or reduce the writes"
+        );
+        self.events.push(Event::RequestSnapshot { abstain: false }.into());
+        "memory is short".into()
+    }
+
     /// Feeds the snapshot receiver, and returns how many bytes belonged to the snapshot.
     fn take_snapshot(&mut self, link: &PeerLink, bytes: &[u8]) -> Result<usize, String> {
         let mut snapshot = self.snapshot.take().expect("a snapshot is being received");
         let taken = snapshot.feed(bytes)?;
         if snapshot.is_whole() {
+            self.held.tree_bytes = snapshot.tree_bytes();
             let snapshot = Box::new(snapshot.finish()?);
             if oxkeeper_tree::content_proof::is_pristine(&snapshot.tree) {
                 self.events.push(Event::Admission(AdmissionEvent::EmptySnapshot { link: link.id }).into());

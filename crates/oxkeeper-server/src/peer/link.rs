@@ -6,6 +6,7 @@
 //! writers are slowed before that ([`super::flow_control`]).
 
 use super::batch::Batch;
+use super::catch_up;
 use super::held_requests::HeldRequests;
 use super::link_stats::LinkStats;
 use crate::observability::metrics::SummaryView;
@@ -82,8 +83,8 @@ struct Queue {
     /// Raises the queue limit by the snapshot bytes sent since the queue was last empty. Live traffic queues after a
     /// snapshot, and a peer that reads faster than that traffic grows is not slow, however large the snapshot.
     image_taken: usize,
-    /// A snapshot was queued since the queue was last empty.
-    has_image: bool,
+    /// From a snapshot until UPTODATE: when it was queued, and the memory that the learner needs for the later transactions.
+    catching_up: Option<(Instant, u64)>,
     is_sending_image: bool,
     is_follower: bool,
     /// When the writer thread last completed [`PROGRESS_BYTES`], and what it has written since.
@@ -182,8 +183,16 @@ impl PeerLink {
             match packet {
                 Packet::Proposal { txn, .. } => queue.uncommitted.push_back(txn.len()),
                 Packet::Commit { .. } | Packet::CommitAndActivate { .. } => drop(queue.uncommitted.pop_front()),
-                Packet::UpToDate { .. } => queue.is_up_to_date = true,
+                Packet::UpToDate { .. } => {
+                    queue.is_up_to_date = true;
+                    queue.catching_up = None;
+                }
                 _ => {}
+            }
+            if let Some((_, held)) = &mut queue.catching_up
+                && let Packet::Proposal { txn, .. } | Packet::Inform { txn, .. } = packet
+            {
+                *held += catch_up::held_bytes(txn.len());
             }
             queue.metrics.packet_added();
 
@@ -206,7 +215,7 @@ impl PeerLink {
     pub fn put_image(&self, image: ImageId, generation: u64) {
         let mut queue = lock(&self.queue);
         queue.defer_fresh(0);
-        queue.has_image = true;
+        queue.catching_up = Some((Instant::now(), 0));
         queue.is_sending_image = true;
         queue.items.push_back(Item::Image { image, generation });
         drop(queue);
@@ -224,7 +233,7 @@ impl PeerLink {
     }
 
     /// Like [`PeerLink::flush`], and also disconnects a lagging learner for which there is no memory.
-    /// Returns whether anything is left to the writer thread.
+    /// Returns whether anything is left to the writer thread, or the learner is catching up.
     pub(super) fn flush_within(&self, memory: &MemoryState) -> bool {
         let mut queue = lock(&self.queue);
         if queue.fresh.is_empty() && queue.held.bytes() == 0 {
@@ -241,7 +250,7 @@ impl PeerLink {
                 Ok(n) if n == queue.fresh.len() => {
                     queue.metrics.sent_directly();
                     queue.fresh.clear();
-                    if queue.held.bytes() == 0 {
+                    if queue.held.bytes() == 0 && queue.catching_up.is_none() {
                         return false;
                     }
                 }
@@ -259,11 +268,12 @@ impl PeerLink {
         }
         queue.defer_fresh(sent);
         let (waiting, max) = (queue.unsent_bytes(), queue.limit(self.side));
+        let lag = queue.catching_up.map_or(waiting as u64, |(_, held)| held);
         let lacks_memory = self.side == Side::Leader && queue.lacks_memory(memory);
         drop(queue);
         if lacks_memory {
             tracing::warn!(
-                "closing the connection with {}: it lags by {waiting} bytes, and memory is short (memoryLimitInMb). Check its \
+                "closing the connection with {}: it lags by {lag} bytes, and memory is short (memoryLimitInMb). Check its \
                  load and the network",
                 self.peer()
             );
@@ -348,7 +358,7 @@ impl PeerLink {
                 queue.writing = true;
                 return Some(item);
             }
-            (queue.image_taken, queue.has_image) = (0, false);
+            queue.image_taken = 0;
             queue = self.wake.wait(queue).unwrap_or_else(PoisonError::into_inner);
         }
     }
@@ -424,18 +434,25 @@ impl Queue {
     }
 
     fn needed_pause(&self, memory: &MemoryState, now: Instant) -> WritePause {
+        let for_learner = match self.catching_up {
+            Some((since, held)) if self.is_follower => {
+                catch_up::needed_pause(held, memory.lag_max(), memory.used(), now - since)
+            }
+            _ => WritePause::None,
+        };
         if !self.is_progressing_follower(now) {
-            return WritePause::None;
+            // A follower that is loading its snapshot shows no progress.
+            return if self.is_sending_image { WritePause::None } else { for_learner };
         }
 
         let live = self.waiting.saturating_sub(self.allowance);
-        let for_link = pause_for(live.saturating_sub(self.image_taken), LINK_BYTES_MAX);
+        let for_link = pause_for(live.saturating_sub(self.image_taken), LINK_BYTES_MAX).max(for_learner);
         // No memory is freed before the snapshot ends, which writers cannot wait for.
         if self.is_sending_image {
             return for_link;
         }
 
-        let memory_max = usize::try_from(memory.lag_max(self.has_image)).unwrap_or(usize::MAX);
+        let memory_max = usize::try_from(memory.lag_max()).unwrap_or(usize::MAX);
         for_link.max(pause_for(live, memory_max))
     }
 
@@ -451,10 +468,9 @@ impl Queue {
     }
 
     fn lacks_memory(&self, memory: &MemoryState) -> bool {
-        let excess =
-            (self.waiting.saturating_sub(self.allowance) as u64).saturating_sub(memory.lag_max(self.has_image));
+        let excess = (self.waiting.saturating_sub(self.allowance) as u64).saturating_sub(memory.lag_max());
         excess > 0 && excess > self.uncommitted.iter().sum::<usize>() as u64
-            || self.has_image && memory.has_saved_too_much()
+            || self.catching_up.is_some_and(|(_, held)| held / 2 > memory.lag_max())
     }
 
     /// Earlier requests may still be in `fresh`, whose flush wakes the writer again.

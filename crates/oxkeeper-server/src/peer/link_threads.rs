@@ -8,6 +8,7 @@ use super::link::{Item, PeerLink, Side};
 use super::message_tracker::MessageTracker;
 use super::shared::PeerShared;
 use crate::shared::core_queue::{CoreEvent, to_core};
+use crate::shared::image_reader::read_piece;
 use crate::util::lock::lock;
 use oxkeeper_machine::net::TcpStream;
 use oxkeeper_machine::sync::Arc;
@@ -126,7 +127,7 @@ fn write_paced(
 /// Streams a snapshot: sessions, ACLs, nodes, the end marker, then the signature.
 fn write_image(shared: &PeerShared, link: &PeerLink, image: ImageId, generation: u64) -> io::Result<()> {
     let server = &shared.server;
-    let gone = || io::Error::other("the state was replaced during the snapshot transfer");
+    let gone = || io::Error::other("the snapshot was abandoned, because memory is short or the state was replaced");
     // A learner that reads nothing for this long has failed. Only this thread blocks on writes.
     let timeout = Some(shared.options.snapshot_pause_max).filter(|pause| !pause.is_zero());
     link.socket.set_write_timeout(timeout)?;
@@ -147,7 +148,7 @@ fn write_image(shared: &PeerShared, link: &PeerLink, image: ImageId, generation:
             if server.history.generation() != generation || !state.tree.has_image(image) {
                 return Err(gone());
             }
-            progress = state.tree.image_next(&mut cursor, &mut piece, piece_bytes);
+            progress = read_piece(&shared.core, &state.tree, &mut cursor, &mut piece, piece_bytes);
         }
         write_paced(link, &piece, timeout, PeerLink::image_taken)?;
         sent += piece.len();

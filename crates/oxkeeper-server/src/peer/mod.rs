@@ -29,6 +29,7 @@
 
 mod admission;
 mod batch;
+mod catch_up;
 pub mod directory;
 mod election_auth;
 pub mod election_link;

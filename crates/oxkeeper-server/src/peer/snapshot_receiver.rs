@@ -1,6 +1,7 @@
 //! Receives the raw stream after a SNAP packet, building a tree and writing a file at the same time.
 //!
 //! The file keeps a temporary name until the disk thread installs it. Zab decides whether that happens.
+//! If the tree does not fit alongside the old one, only its outline is built, and the disk thread loads the file.
 
 #[doc(hidden)]
 pub use crate::shared::history::ReceivedSnapshot;
@@ -31,6 +32,15 @@ fn write_failed(error: impl std::fmt::Display) -> String {
 impl SnapshotReceiver {
     /// `from`: the leader's address, for the log.
     pub fn begin(server: &StorageContext, from: SocketAddr, zxid: Zxid) -> Result<SnapshotReceiver, String> {
+        SnapshotReceiver::begin_within(server, from, zxid, u64::MAX)
+    }
+
+    pub(super) fn begin_within(
+        server: &StorageContext,
+        from: SocketAddr,
+        zxid: Zxid,
+        memory_max: u64,
+    ) -> Result<SnapshotReceiver, String> {
         if zxid < Zxid::ZERO {
             return Err(format!("a snapshot at {zxid}: expected a zxid from 0"));
         }
@@ -38,7 +48,7 @@ impl SnapshotReceiver {
         let files = &server.files;
         let writer = SnapshotWriter::create(server.disk.clone(), &files.dirs, zxid, files.snapshot.compression)
             .map_err(write_failed)?;
-        let loader = ImageLoader::new(files.recover.tree);
+        let loader = ImageLoader::within(files.recover.tree, memory_max);
         Ok(SnapshotReceiver { zxid, loader, writer, signature: Vec::new(), bytes: 0 })
     }
 
@@ -61,6 +71,11 @@ impl SnapshotReceiver {
         Ok(taken)
     }
 
+    /// An estimate of the whole tree's memory.
+    pub(super) fn tree_bytes(&self) -> u64 {
+        self.bytes + self.bytes / 8
+    }
+
     pub fn is_whole(&self) -> bool {
         self.signature.len() == SIGNATURE_BYTES
     }
@@ -75,12 +90,14 @@ impl SnapshotReceiver {
             ));
         }
         let loaded = self.loader.finish().map_err(|fault| format!("the leader's snapshot is malformed: {fault}"))?;
-        if loaded.acls_missing > 0 {
+        if loaded.acls_missing > 0 && !loaded.tree.is_outline() {
             tracing::warn!("{} nodes in the leader's snapshot refer to a missing ACL", loaded.acls_missing);
         }
         let mut tree = loaded.tree;
         tree.set_last_processed(self.zxid);
-        tracing::info!("received a snapshot of {} bytes, {} nodes, at {}", self.bytes, tree.node_count(), self.zxid);
+        let nodes =
+            if tree.is_outline() { "not loaded yet".to_owned() } else { format!("{} nodes", tree.node_count()) };
+        tracing::info!("received a snapshot of {} bytes, {nodes}, at {}", self.bytes, self.zxid);
         Ok(ReceivedSnapshot { tree, writer: self.writer })
     }
 }

@@ -118,6 +118,10 @@ impl DiskQueue {
         self.wake.notify_one();
     }
 
+    pub(super) fn is_stopped(&self) -> bool {
+        lock(&self.waiting).stopped
+    }
+
     pub(super) fn len(&self) -> usize {
         lock(&self.waiting).requests.len()
     }

@@ -11,8 +11,9 @@ pub use super::disk_queue::{DiskQueue, DiskRequest};
 
 use super::disk_queue::{bytes, is_logging};
 use super::group_commit::{GroupCommit, Synced};
+use super::history_file;
 use super::metadata_thread::{self, MetadataQueue};
-use super::{history_file, replacement};
+use super::replacement::Plan;
 use crate::observability::journal::{Event, Kind};
 use crate::observability::metrics::{Metrics, bump};
 use crate::shared::core_queue::{CoreEvent, CoreQueue};
@@ -28,12 +29,17 @@ use oxkeeper_replica::Input;
 use oxkeeper_replica::admission_io::{AdmissionEvent, Store, When};
 use oxkeeper_storage::log::SyncObserver;
 use oxkeeper_storage::log::writer::slow_sync_text;
+use oxkeeper_storage::names::SnapshotFile;
 use oxkeeper_storage::recovery::anchor::Anchor;
 use oxkeeper_storage::recovery::degraded::is_loss;
 use oxkeeper_storage::recovery::startup::{RecoverOptions, recover};
-use oxkeeper_storage::{Persister, StorageError, StorageResult};
+use oxkeeper_storage::{Persister, StorageError, StorageResult, snapshot};
+use oxkeeper_tree::Tree;
 use oxkeeper_types::persist::{Persist, Persisted};
 use std::path::Path;
+
+/// The polling interval while the core drops the tree.
+const DROP_POLL: Duration = Duration::from_millis(1);
 
 /// The state of the disk thread.
 pub struct DiskThread {
@@ -265,8 +271,17 @@ impl DiskThread {
         let history = self.server.history.clone();
         let _files = history.end_generation();
         self.check_running()?;
-        let truncated =
-            replacement::prepare(&self.server, None, zxid).and_then(|()| self.truncate_and_recover(request));
+
+        let prepared = Plan::new(&self.server, None, None, zxid).execute(&self.server);
+        let done = prepared.and_then(|()| self.persister.persist(&[request]));
+        let tree_bytes = self.server.handover.read().tree.memory().live;
+        if matches!(done.as_deref(), Ok([Persisted::Truncated { .. }]))
+            && tree_bytes > self.core.memory.second_tree_max()
+        {
+            self.drop_tree("the truncated log")?;
+        }
+
+        let truncated = done.and_then(|done| self.recover_truncated(&done));
         match truncated.and_then(|event| self.bind_history().map(|()| event)) {
             Ok(event) => self.core.put_one(event),
             Err(error) if self.server.files.recover.heals && is_loss(&error) => {
@@ -281,8 +296,38 @@ impl DiskThread {
         Ok(())
     }
 
-    fn truncate_and_recover(&mut self, request: Persist) -> StorageResult<CoreEvent> {
-        let done = self.persister.persist(&[request])?;
+    /// Waits until the core has freed the tree. From then on, this thread must either replace it or end the server.
+    fn drop_tree(&self, source: &str) -> Result<(), Halted> {
+        tracing::info!("there is no memory for two trees; dropping the old one before loading {source}");
+        self.core.enqueue(oxkeeper_replica::Event::DropTree);
+
+        while !self.server.handover.read().tree.is_outline() {
+            // At a shutdown the core ends first.
+            if self.queue.is_stopped() || !self.core.supervisor.sleep(DROP_POLL) {
+                return Err(Halted);
+            }
+        }
+        Ok(())
+    }
+
+    /// No other file has changed yet, so a restart brings the old tree back.
+    fn load_in_place(&self, file: &SnapshotFile) -> Result<Tree, Halted> {
+        self.drop_tree("the leader's snapshot")?;
+
+        let loaded = snapshot::load(&*self.server.disk, file, self.server.files.recover.tree).map_err(|error| {
+            let message =
+                format!("the received snapshot is unusable; restarting with the previous data: {}", error.fact());
+            self.fail(FailureKind::RestartRequired, message)
+        })?;
+        if loaded.acls_missing > 0 {
+            tracing::warn!("{} nodes in the leader's snapshot refer to a missing ACL", loaded.acls_missing);
+        }
+
+        self.check_running()?;
+        Ok(loaded.tree)
+    }
+
+    fn recover_truncated(&mut self, done: &[Persisted]) -> StorageResult<CoreEvent> {
         match done[..] {
             [Persisted::Truncated { .. }] => {}
             [cannot @ Persisted::CannotTruncate { .. }] => return Ok(CoreEvent::Input(Input::Persisted(cannot))),
@@ -303,7 +348,7 @@ impl DiskThread {
 
     /// Nothing of the old history may be replayed on top of the snapshot (BG013).
     fn install(&mut self, snapshot: ReceivedSnapshot) -> Result<(), Halted> {
-        let ReceivedSnapshot { tree, writer } = snapshot;
+        let ReceivedSnapshot { mut tree, mut writer } = snapshot;
         let zxid = tree.last_processed();
         let trailers = self.server.files.snapshot.trailers(zxid, tree.digest());
         self.flush_metadata()?;
@@ -312,7 +357,15 @@ impl DiskThread {
         self.check_running()?;
         let space = self.queue.space.clone();
         let _waits = space.installing();
-        let prepared = replacement::prepare(&self.server, Some(&tree), zxid);
+
+        let unloaded = tree.is_outline().then(|| writer.seal(&trailers)).transpose();
+        let unloaded = unloaded.map_err(|error| self.write_failed(&error))?;
+        let plan = Plan::new(&self.server, Some(&tree), unloaded.as_ref(), zxid);
+        if let Some(file) = &unloaded {
+            tree = self.load_in_place(file)?;
+        }
+
+        let prepared = plan.execute(&self.server);
         let installed = prepared.and_then(|()| self.persister.install(writer, &trailers, zxid));
         match installed.and_then(|file| self.bind_history().map(|()| file)) {
             Ok(file) => {

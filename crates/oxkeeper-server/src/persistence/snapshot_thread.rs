@@ -2,11 +2,12 @@
 //! holds the read lock only while it serialises one piece of an image.
 //!
 //! While the log is being written, the thread syncs each piece and then pauses for as long as the piece took. A write therefore
-//! never waits behind more than one piece, and the pace adapts to the disk.
+//! never waits behind more than one piece, and the pace adapts to the disk. It does not pause while saved nodes pile up.
 
 use crate::observability::metrics::{CoreMetrics, Metrics, bump};
 use crate::shared::core_queue::{CoreEvent, CoreQueue};
 use crate::shared::history::StorageContext;
+use crate::shared::image_reader::read_piece;
 use crate::shared::server_state::ServerState;
 use oxkeeper_machine::sync::Arc;
 use oxkeeper_machine::sync::atomic::Ordering::SeqCst;
@@ -57,7 +58,7 @@ pub fn run(
     loop {
         match jobs.recv_timeout(timer.wait(started.elapsed())) {
             Ok(job) => {
-                let zxid = write(&server, serving, &metrics.core, &job);
+                let zxid = write(&server, serving, &core, &metrics.core, &job);
                 core.put_one(CoreEvent::Input(Input::SnapshotDone { zxid }));
                 // After the event, because the core drops snapshot requests while it considers one to be in progress.
                 server.history.last_snapshot.store(zxid.unwrap_or(Zxid::NONE).0, SeqCst);
@@ -99,9 +100,15 @@ impl PurgeTimer {
 }
 
 /// A failed snapshot is not fatal, because the log still has every transaction.
-fn write(server: &StorageContext, serving: &ServerState, metrics: &CoreMetrics, job: &Job) -> Option<Zxid> {
+fn write(
+    server: &StorageContext,
+    serving: &ServerState,
+    core: &CoreQueue,
+    metrics: &CoreMetrics,
+    job: &Job,
+) -> Option<Zxid> {
     let start = Instant::now();
-    match write_image(server, serving, job) {
+    match write_image(server, serving, core, job) {
         Ok(path) => {
             let took = start.elapsed();
             metrics.snapshot_ms.add(took.as_millis() as u64);
@@ -131,11 +138,18 @@ enum SnapshotError {
     Storage(#[from] StorageError),
     #[error("the leader replaced this server's history while it was being written")]
     Replaced,
+    #[error("It fell behind the writes while memory was short; check the disk")]
+    Abandoned,
     #[error("the server is stopping")]
     Stopping,
 }
 
-fn write_image(server: &StorageContext, serving: &ServerState, job: &Job) -> Result<PathBuf, SnapshotError> {
+fn write_image(
+    server: &StorageContext,
+    serving: &ServerState,
+    core: &CoreQueue,
+    job: &Job,
+) -> Result<PathBuf, SnapshotError> {
     let StorageContext { handover, history, disk, files } = server;
     super::history_file::before_snapshot(server, job.zxid)?;
     let _files = history.own_files();
@@ -147,6 +161,9 @@ fn write_image(server: &StorageContext, serving: &ServerState, job: &Job) -> Res
         let state = handover.read();
         if history.generation() != job.generation {
             return Err(SnapshotError::Replaced);
+        }
+        if !state.tree.has_image(job.image) {
+            return Err(SnapshotError::Abandoned);
         }
         visit(&state.tree);
         Ok(())
@@ -161,13 +178,14 @@ fn write_image(server: &StorageContext, serving: &ServerState, job: &Job) -> Res
     while progress != ImageProgress::Done {
         let began = Instant::now();
         piece.clear();
-        read(&mut |tree| progress = tree.image_next(&mut cursor, &mut piece, files.image_piece_bytes))?;
+        read(&mut |tree| progress = read_piece(core, tree, &mut cursor, &mut piece, files.image_piece_bytes))?;
         writer.write(&piece)?;
         let latest = history.synced.load(SeqCst);
         if latest != synced {
             (synced, synced_at) = (latest, Some(began));
         }
-        if progress == ImageProgress::More && synced_at.is_some_and(|at| began - at < LOG_ACTIVITY) {
+        let may_pause = progress == ImageProgress::More && !core.memory.should_free_saved();
+        if may_pause && synced_at.is_some_and(|at| began - at < LOG_ACTIVITY) {
             writer.sync_written()?;
             oxkeeper_machine::thread::sleep(began.elapsed().min(PAUSE_MAX));
         }

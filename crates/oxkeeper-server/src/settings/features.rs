@@ -4,7 +4,7 @@ use super::optional::OptionalFeatures;
 use super::topology::Topology;
 use crate::client::sasl::ClientSasl;
 use crate::peer::auth::PeerAuth;
-use crate::shared::memory::MemoryLimit;
+use crate::shared::memory::{FixedShares, MemoryLimit};
 use oxkeeper_config::{Budgets, MetricsProvider, ServerConfig};
 use oxkeeper_replica::Setup;
 use std::io;
@@ -19,6 +19,7 @@ pub(crate) struct Features {
     pub client_sasl: Option<ClientSasl>,
     pub budgets: Budgets,
     pub memory: Option<MemoryLimit>,
+    pub fixed_shares: Option<FixedShares>,
 }
 
 impl Features {
@@ -32,6 +33,7 @@ impl Features {
             client_sasl: ClientSasl::from_config(config)?,
             budgets: config.budgets,
             memory: MemoryLimit::of(config),
+            fixed_shares: None,
         })
     }
 

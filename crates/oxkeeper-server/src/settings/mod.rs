@@ -70,6 +70,12 @@ impl ServerSettings {
         Ok(ServerSettings { features: Features::new(config)?, ..settings })
     }
 
+    /// For the simulator: the bytes that a second tree and the saved nodes of snapshots may take.
+    #[doc(hidden)]
+    pub fn set_memory_shares(&mut self, second_tree: u64, saved: u64) {
+        self.features.fixed_shares = Some(crate::shared::memory::FixedShares { second_tree, saved });
+    }
+
     /// Leaves all [`Features`] off.
     pub(crate) fn basic(config: &ServerConfig, seed: u64) -> io::Result<ServerSettings> {
         Ok(ServerSettings {

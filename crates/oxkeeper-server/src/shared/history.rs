@@ -27,7 +27,7 @@ pub struct StorageContext {
 
 /// A completely received snapshot.
 pub struct ReceivedSnapshot {
-    /// The tree at the snapshot's zxid.
+    /// The tree at the snapshot's zxid, or its outline if there was no memory for it.
     pub tree: Tree,
     /// Removes its file if it is dropped before the snapshot is installed.
     pub writer: SnapshotWriter,

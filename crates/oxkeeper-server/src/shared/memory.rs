@@ -1,16 +1,25 @@
 //! Divides the memory limit among its uses, and counts them. `docs/guide/disk-space.md` lists the shares.
+//!
+//! | Use | Share |
+//! |---|---|
+//! | The budget: the tree, watches and connections | 4/5 |
+//! | Their reserves | 1/16 |
+//! | The history, the disk's backlog, the copies of writes in flight, and the allocator | 1/64 each |
+//! | Spare: saved nodes, listings, buffers, learners' queues, or a second tree | 3/40, and what the first two leave unused |
 
 use super::held_buffers::HeldBuffers;
+use super::write_pause::SharedPause;
 use crate::util::lock::lock;
 use oxkeeper_machine::net::TcpStream;
 use oxkeeper_machine::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering::Relaxed};
 use oxkeeper_machine::sync::{Arc, Mutex, Weak};
+use oxkeeper_proto::extension::flow_control::WritePause;
 use oxkeeper_tree::Memory;
 use std::sync::OnceLock;
 use std::time::Duration;
 
 /// The program, its stacks and its fixed buffers.
-const BASE_BYTES: u64 = 8 << 20;
+const BASE_BYTES: u64 = 12 << 20;
 /// An idle connection, with its socket in the kernel.
 const CONNECTION_BYTES: u64 = 4 << 10;
 const TLS_CONNECTION_BYTES: u64 = 32 << 10;
@@ -29,7 +38,7 @@ pub struct MemoryLimit {
 impl MemoryLimit {
     /// For [the tree](Memory::needed), watches and connections. Beyond it the tree does not grow.
     pub fn budget(&self) -> u64 {
-        self.bytes.saturating_sub(BASE_BYTES) / 20 * 17
+        self.bytes.saturating_sub(BASE_BYTES) / 5 * 4
     }
 
     /// The share of the budget from which the server warns.
@@ -38,9 +47,9 @@ impl MemoryLimit {
     }
 
     /// What watches may take beyond the budget, so that a full server still serves locks and caches, and takes over the clients of
-    /// a failed member. It overlaps the room for a second tree, which a server needs in full only while it has no clients.
+    /// a failed member.
     fn watch_grace(&self) -> u64 {
-        self.bytes / 8
+        self.bytes / 16
     }
 
     /// Connections may take twice this beyond the budget.
@@ -58,7 +67,12 @@ impl MemoryLimit {
     }
 
     pub(crate) fn backlog(&self) -> usize {
-        self.share(32)
+        self.share(64)
+    }
+
+    /// For the budget, its reserves and the spare memory together.
+    fn divisible(&self) -> u64 {
+        self.bytes.saturating_sub(BASE_BYTES + self.bytes / 16)
     }
 
     fn share(&self, divisor: u64) -> usize {
@@ -84,11 +98,17 @@ struct Settings {
     buffers_min: u64,
 }
 
+/// Shares that do not depend on a limit, so that the simulator's small trees reach them.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct FixedShares {
+    pub second_tree: u64,
+    pub saved: u64,
+}
+
 /// Accounted bytes. The core publishes those of the tree and the watches. Without a limit, it allows everything.
 #[derive(Debug, Default)]
 pub(crate) struct MemoryState {
     settings: OnceLock<Settings>,
-    live: AtomicU64,
     needed: AtomicU64,
     saved: AtomicU64,
     listings: AtomicU64,
@@ -100,6 +120,9 @@ pub(crate) struct MemoryState {
     /// When a waiting read may next look for stuck clients, in microseconds.
     pub next_eviction: AtomicU64,
     pub in_flight: AtomicUsize,
+    /// What the snapshots in progress ask of writers. The core sets it.
+    pub snapshot_pause: SharedPause,
+    pub fixed_shares: OnceLock<FixedShares>,
 }
 
 impl MemoryState {
@@ -115,7 +138,6 @@ impl MemoryState {
     }
 
     pub fn publish(&self, tree: Memory, watches: u64) {
-        self.live.store(tree.live, Relaxed);
         self.needed.store(tree.needed(), Relaxed);
         self.saved.store(tree.saved, Relaxed);
         self.listings.store(tree.listings, Relaxed);
@@ -165,25 +187,72 @@ impl MemoryState {
         })
     }
 
-    /// Half of what is free, because buffers double when they grow. It includes the room for a second tree while that is unused.
+    /// The spare memory that listings leave.
+    fn spare(&self, limit: MemoryLimit) -> u64 {
+        limit.divisible().saturating_sub(self.used() + self.listings.load(Relaxed))
+    }
+
+    /// Half of the spare memory that saved nodes leave.
     pub fn buffers_max(&self) -> u64 {
-        self.half_of_rest(self.used().saturating_sub(self.live.load(Relaxed)) + self.saved.load(Relaxed))
+        self.part_of_spare(|_, spare| spare.saturating_sub(self.saved()) / 2)
     }
 
-    /// What may be queued for a learner. One that is receiving a snapshot will hold it together with two trees.
-    pub fn lag_max(&self, is_sending_snapshot: bool) -> u64 {
-        if is_sending_snapshot { self.half_of_rest(self.used()) } else { self.buffers_max() }
+    /// What may be queued for a learner: half of what saved nodes and buffers leave.
+    pub fn lag_max(&self) -> u64 {
+        self.part_of_spare(|_, spare| spare.saturating_sub(self.saved() + self.buffers()) / 2)
     }
 
-    /// Whether several snapshots in progress have saved more nodes than there is room for.
+    /// What a tree may take alongside the current one. The rest is for the transactions that follow its snapshot.
+    pub fn second_tree_max(&self) -> u64 {
+        match self.fixed_shares.get() {
+            Some(fixed) => fixed.second_tree,
+            None => self.part_of_spare(|limit, spare| spare.saturating_sub(self.saved() + limit.bytes / 8)),
+        }
+    }
+
+    /// For the transactions that a learner holds until it is synchronised, alongside a tree of this size.
+    pub fn catch_up_max(&self, tree_bytes: u64) -> u64 {
+        self.part_of_spare(|limit, _| limit.divisible().saturating_sub(tree_bytes).max(limit.bytes / 8))
+    }
+
+    pub fn saved(&self) -> u64 {
+        self.saved.load(Relaxed)
+    }
+
+    /// For the nodes that are saved for snapshots and large reads. It grows with each delete, whose node is merely moved.
+    fn saved_max(&self) -> u64 {
+        match self.fixed_shares.get() {
+            Some(fixed) => fixed.saved,
+            None => self.part_of_spare(|limit, spare| spare.saturating_sub(limit.bytes / 32)),
+        }
+    }
+
+    /// Whether snapshots should write their saved nodes first.
+    pub fn should_free_saved(&self) -> bool {
+        self.saved() > self.saved_max() / 16
+    }
+
+    /// The gaps leave room for the writes that are already in flight.
+    pub fn pause_for_saved(&self) -> WritePause {
+        if self.saved() == 0 {
+            return WritePause::None;
+        }
+
+        let saved_max = self.saved_max();
+        let margin = self.limit().map_or(saved_max, |limit| saved_max.min(limit.bytes / 8));
+        match saved_max.saturating_sub(self.saved()) {
+            left if left < margin / 2 => WritePause::All,
+            left if left < margin / 4 * 3 => WritePause::Large,
+            _ => WritePause::None,
+        }
+    }
+
     pub fn has_saved_too_much(&self) -> bool {
-        self.saved.load(Relaxed).saturating_sub(self.live.load(Relaxed)) / 2 > self.half_of_rest(self.used())
+        self.saved() > 0 && self.saved() > self.saved_max()
     }
 
-    fn half_of_rest(&self, taken: u64) -> u64 {
-        let taken = taken + self.listings.load(Relaxed);
-        let rest = |of: &Settings| (of.limit.bytes.saturating_sub(BASE_BYTES + taken) / 2).max(of.buffers_min);
-        self.settings.get().map_or(u64::MAX, rest)
+    fn part_of_spare(&self, part: impl FnOnce(MemoryLimit, u64) -> u64) -> u64 {
+        self.settings.get().map_or(u64::MAX, |of| part(of.limit, self.spare(of.limit)).max(of.buffers_min))
     }
 
     /// Whether the connections' buffers exceed this fraction of their limit.

@@ -6,6 +6,7 @@ pub mod core_queue;
 pub(crate) mod held_buffers;
 pub mod history;
 pub(crate) mod hosting;
+pub(crate) mod image_reader;
 pub(crate) mod incidents;
 pub(crate) mod limits;
 pub(crate) mod member_history;

@@ -95,6 +95,9 @@ impl Context {
     }
 
     pub fn limit_memory(&self, features: &Features, clients: &ClientPortOptions) {
+        if let Some(shares) = features.fixed_shares {
+            self.core.memory.fixed_shares.get_or_init(|| shares);
+        }
         lock(&self.server.watches).limits_mut().paths_max = features.budgets.session_watches_max;
         let Some(limit) = features.memory else { return };
         let (mib, budget) = (limit.bytes >> 20, limit.budget() >> 20);

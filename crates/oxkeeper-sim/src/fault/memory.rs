@@ -10,6 +10,7 @@ use crate::workload::Locks;
 use oxkeeper_proto::txn::{Txn, TxnEntry};
 use oxkeeper_replica::Mode;
 use oxkeeper_replica::space::memory_ceiling;
+use oxkeeper_server::settings::ServerSettings;
 use oxkeeper_tree::Tree;
 use oxkeeper_types::persist::Persist;
 use std::ops::Range;
@@ -21,6 +22,16 @@ pub(crate) fn is_limited(options: &RunOptions) -> bool {
         Some(bug) => bug == Mutant::MemoryBudgetIgnored,
     };
     is_drawn && options.locks == Locks::None
+}
+
+/// In some runs there is no room for a second tree, and little for the nodes that snapshots save.
+pub(crate) fn limit_spare(options: &RunOptions, settings: &mut ServerSettings) {
+    let r = &mut Random::new(options.seed, "spare memory");
+    if options.wide && options.planted.is_none() && r.chance(40) {
+        let second_tree = r.below(3000);
+        let saved = r.between(2000, 16_000) + 8 * options.knobs.data_bytes as u64;
+        settings.set_memory_shares(second_tree, saved);
+    }
 }
 
 /// One process's budget.
@@ -38,7 +49,7 @@ impl Budget {
     pub fn of(options: &RunOptions, machine: usize) -> Option<Budget> {
         let (r, span) = (&mut Random::new(options.seed, "memory budgets"), options.duration_ms * 1000);
         let machines = if r.chance(50) { u64::MAX } else { r.draw() };
-        let (start, growth) = (r.between(span / 20, span / 2), r.below(2000));
+        let (start, growth) = (r.between(span / 20, span / 2), r.below(1000));
         let (period, is_ignored) = (start..start + r.between(span / 20, span / 4), options.planted.is_some());
         (is_limited(options) && (machines >> machine) & 1 == 1).then_some(Budget {
             period,

@@ -222,6 +222,11 @@ impl Watched {
         if let Event::Input(input) = event {
             return self.step(state, now, input, effects);
         }
+        match event {
+            Event::DropTree => self.observe(Observation::Counted("dropped trees")),
+            Event::ImageWritten(_) => self.observe(Observation::Counted("saved nodes written first")),
+            _ => {}
+        }
         // This one comes in every round and rarely has an effect.
         let is_routine = matches!(event, Event::DiskRoom(_));
         if is_routine {

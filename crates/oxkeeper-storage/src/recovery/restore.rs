@@ -19,7 +19,7 @@ use crate::snapshot::compression::{GZIP_MAGIC, SNAPPY_MAGIC};
 use crate::snapshot::format::Checksum;
 use crate::{Compression, Dirs, RecoverOptions, snapshot};
 use oxkeeper_proto::txn::{Txn, TxnEntry, TxnHeader};
-use oxkeeper_tree::{Tree, TreeOptions};
+use oxkeeper_tree::{ImageLoader, Tree, TreeOptions};
 use oxkeeper_types::history::{HistoryId, Position};
 use oxkeeper_types::node::{CONTAINER_OWNER, TTL_MS_MAX};
 use oxkeeper_types::{Epoch, Millis, Owner, SessionId, Zxid};
@@ -68,7 +68,12 @@ impl Upload {
 
     /// Loads the whole snapshot as the next start will, and returns its zxid.
     pub fn validate(&self, options: TreeOptions) -> StorageResult<Zxid> {
-        load(&*self.disk, &self.path, options).map(|tree| tree.last_processed())
+        self.validate_within(options, u64::MAX)
+    }
+
+    /// Like [`Upload::validate`]. If the tree needs more than `memory_max`, it checks only the records and the checksums.
+    pub fn validate_within(&self, options: TreeOptions, memory_max: u64) -> StorageResult<Zxid> {
+        load(&*self.disk, &self.path, ImageLoader::within(options, memory_max)).map(|tree| tree.last_processed())
     }
 
     /// Stores the running server's epoch and history again if its files were moved away. The restore builds on both.
@@ -114,7 +119,7 @@ impl Pending {
             return Ok(None);
         }
         // The digest goes into the new identity, which must not depend on this server's settings.
-        let tree = load(disk, &path, TreeOptions { digest_enabled: true, ..options })?;
+        let tree = load(disk, &path, ImageLoader::new(TreeOptions { digest_enabled: true, ..options }))?;
         let (length, checksum) = checksum(disk, &path).map_err(failed("read", &path))?;
         let zxid = tree.last_processed();
         let epoch = highest_epoch(disk, dirs)?.max(zxid.epoch());
@@ -252,7 +257,7 @@ fn unnamed(disk: &dyn Disk, path: &Path) -> StorageResult<SnapshotFile> {
     Ok(SnapshotFile { zxid: Zxid::ZERO, compression, path: path.to_owned(), length })
 }
 
-fn load(disk: &dyn Disk, path: &Path, options: TreeOptions) -> StorageResult<Tree> {
+fn load(disk: &dyn Disk, path: &Path, loader: ImageLoader) -> StorageResult<Tree> {
     let file = unnamed(disk, path)?;
     // Checksums first, so that no tree is built from a corrupt file.
     let zxid = snapshot::verify(disk, &file)?.last_processed;
@@ -260,7 +265,7 @@ fn load(disk: &dyn Disk, path: &Path, options: TreeOptions) -> StorageResult<Tre
         let expected = "a final zxid, as written since ZooKeeper 3.9 (serializeLastProcessedZxid.enabled)";
         return Err(snapshot::reader::damaged(&file, file.length, expected, "none that is valid"));
     };
-    Ok(snapshot::load(disk, &SnapshotFile { zxid, ..file }, options)?.tree)
+    Ok(snapshot::reader::load_with(disk, &SnapshotFile { zxid, ..file }, loader)?.tree)
 }
 
 fn checksum(disk: &dyn Disk, path: &Path) -> io::Result<(u64, u32)> {

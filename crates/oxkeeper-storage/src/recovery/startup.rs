@@ -33,8 +33,8 @@ use std::sync::Arc;
 
 /// The most snapshots to try (ZooKeeper's `FileSnap.deserialize`).
 const SNAPSHOTS_TRIED_MAX: usize = 100;
-/// Bounds [`Recovered::recent`] like the commit history that it seeds.
-const RECENT_BYTES_MAX: usize = 32 << 20;
+/// Bounds [`Recovered::recent`] so that it fits alongside a tree that fills a small memory limit.
+const RECENT_BYTES_MAX: usize = 8 << 20;
 
 #[derive(Clone, Debug)]
 pub struct RecoverOptions {
@@ -422,7 +422,7 @@ impl Tail {
 
     /// Copies the bodies, so that they do not keep whole read buffers alive.
     fn finish(self, last: Zxid) -> Recent {
-        let txns: Vec<_> = self.records.iter().map(|r| (r.zxid, Bytes::copy_from_slice(&r.body))).collect();
+        let txns: Vec<_> = self.records.into_iter().map(|r| (r.zxid, Bytes::copy_from_slice(&r.body))).collect();
         let after = if txns.is_empty() { last } else { self.after };
         Recent { txns, after }
     }
@@ -589,6 +589,6 @@ mod tests {
     fn the_recent_transactions_are_bounded_by_bytes() {
         let (mut tail, body) = (Tail { max: 500, ..Tail::default() }, Bytes::from(vec![0; 1 << 20]));
         (1..=100).for_each(|zxid| tail.push(RawRecord { zxid: Zxid(zxid), offset: 0, body: body.clone() }));
-        assert_eq!((tail.records.len(), tail.after), (32, Zxid(68)));
+        assert_eq!((tail.records.len(), tail.after), (8, Zxid(92)));
     }
 }

@@ -51,7 +51,14 @@ impl Body for ImageLoader {
 
 /// Loads a snapshot into a tree.
 pub fn load(disk: &dyn Disk, file: &SnapshotFile, options: TreeOptions) -> StorageResult<LoadedSnapshot> {
-    let mut loader = ImageLoader::new(options);
+    load_with(disk, file, ImageLoader::new(options))
+}
+
+pub(crate) fn load_with(
+    disk: &dyn Disk,
+    file: &SnapshotFile,
+    mut loader: ImageLoader,
+) -> StorageResult<LoadedSnapshot> {
     let trailers = read(disk, file, &mut loader)?;
     let mut loaded =
         loader.finish().map_err(|e| damaged(file, HEADER_BYTES as u64 + e.at, "a tree", &e.to_string()))?;

@@ -56,6 +56,8 @@ pub struct SnapshotWriter {
     /// `None` once finishing has begun.
     packer: Option<Packer>,
     checksum: Checksum,
+    /// The length of the sealed file.
+    sealed: Option<u64>,
     renamed: bool,
 }
 
@@ -74,7 +76,8 @@ impl SnapshotWriter {
         let file = disk.create(&tmp).map_err(|e| StorageError::io("create", &tmp, e))?;
         let packer = Some(Packer::new(FileSink::new(file), compression));
         let checksum = Checksum::default();
-        let mut writer = SnapshotWriter { disk, dir, zxid, compression, tmp, packer, checksum, renamed: false };
+        let mut writer =
+            SnapshotWriter { disk, dir, zxid, compression, tmp, packer, checksum, sealed: None, renamed: false };
         writer.write(&format::header())?;
         Ok(writer)
     }
@@ -96,12 +99,24 @@ impl SnapshotWriter {
         packer.write(bytes).map_err(|e| StorageError::io("write", &self.tmp, e))
     }
 
+    /// Completes and syncs the file under its temporary name, so that it can be read. Only the first call's trailers count.
+    pub fn seal(&mut self, trailers: &Trailers) -> StorageResult<SnapshotFile> {
+        let length = match self.sealed {
+            Some(length) => length,
+            None => {
+                self.write_raw(&format::write_tail(self.checksum.clone(), trailers))?;
+                let packer = self.packer.take().expect("finished once");
+                packer.finish().map_err(|e| StorageError::io("sync", &self.tmp, e))?
+            }
+        };
+
+        self.sealed = Some(length);
+        Ok(SnapshotFile { zxid: self.zxid, compression: self.compression, path: self.tmp.clone(), length })
+    }
+
     /// Seals the snapshot and renames it. It is durable when this returns.
     pub fn finish(mut self, trailers: &Trailers) -> StorageResult<SnapshotFile> {
-        let tail = format::write_tail(self.checksum.clone(), trailers);
-        self.write_raw(&tail)?;
-        let packer = self.packer.take().expect("finished once");
-        let length = packer.finish().map_err(|e| StorageError::io("sync", &self.tmp, e))?;
+        let length = self.seal(trailers)?.length;
         let path = self.dir.join(snapshot_name(self.zxid, self.compression));
         self.disk.rename(&self.tmp, &path).map_err(|e| StorageError::io("rename to", &path, e))?;
         self.renamed = true;

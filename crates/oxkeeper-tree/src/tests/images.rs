@@ -154,6 +154,61 @@ proptest! {
         model.check(&tree);
     }
 
+    /// The core frees pre-images some transactions after they were written.
+    #[test]
+    fn images_stay_exact_while_their_written_nodes_are_freed(
+        ops in history(false, 150),
+        start in 0usize..60,
+        actions in prop::collection::vec(0u8..6, 1..30),
+    ) {
+        let mut tree = Tree::new(options());
+        let mut model = Model::new();
+        let mut ops = ops.iter().zip(1..);
+        for ((session, op), n) in ops.by_ref().take(start) {
+            step(&mut tree, &mut model, *session, op, n, false);
+        }
+
+        let mut image = Draining::start(&mut tree, &model);
+        for (((session, op), n), action) in ops.zip(actions.iter().cycle()) {
+            step(&mut tree, &mut model, *session, op, n, false);
+            match action {
+                0 => _ = tree.image_next_saved_first(&mut image.cursor, &mut image.bytes, 60),
+                1 => tree.free_written(image.cursor.mark()),
+                _ => {}
+            }
+        }
+        image.finish(&mut tree, 4096);
+    }
+
+    #[test]
+    fn an_outline_identifies_its_tree(ops in history(false, 50), memory_max in 0u64..3000, piece in 1usize..300) {
+        let mut tree = Tree::new(options());
+        let mut model = Model::new();
+        for ((session, op), n) in ops.iter().zip(1..) {
+            step(&mut tree, &mut model, *session, op, n, false);
+        }
+        let identity = |tree: &Tree| {
+            (tree.digest(), content_proof::oldest_node(tree), content_proof::is_pristine(tree), tree.sessions().len())
+        };
+        let expected = identity(&tree);
+
+        let mut image = Draining::start(&mut tree, &model);
+        tree.image_next(&mut image.cursor, &mut image.bytes, usize::MAX);
+        let mut loader = ImageLoader::within(options(), memory_max);
+        for piece in image.bytes.chunks(piece) {
+            loader.feed(piece).unwrap();
+        }
+        let loaded = loader.finish().unwrap().tree;
+        assert!(loaded.is_outline() || loaded.memory().needed() <= memory_max);
+        assert_eq!(identity(&loaded), expected);
+
+        let before = (tree.last_processed(), tree.last_change(), tree.node("/").unwrap().acl().to_vec());
+        tree.reduce_to_outline();
+        assert_eq!(identity(&tree), expected);
+        assert_eq!((tree.last_processed(), tree.last_change(), tree.node("/").unwrap().acl().to_vec()), before);
+        assert!(tree.contains(path::CONFIG) && !tree.has_image(image.id));
+    }
+
     /// Sessions close with the list of their nodes. Without it, as before 3.6, a parent's pzxid may stay behind: the
     /// snapshot no longer has the node that the session owned (ZOOKEEPER-3145), and no log can tell.
     #[test]

@@ -77,7 +77,7 @@ pub fn check_memory(config: &ServerConfig, needed: u64, out: &mut Section) {
     }
     let (status, advice) = match needed {
         _ if needed >= limit.budget() => {
-            (Status::Warn, ", so creates will be refused; raise the limit or delete nodes")
+            (Status::Fail, ", so creates will be refused; raise the limit or delete nodes")
         }
         _ if limit.bytes < MEMORY_MIN => (Status::Warn, "; the server needs at least 32 MiB to stay within a limit"),
         _ if needed >= limit.warning() => (Status::Warn, "; raise the limit before it is used up"),

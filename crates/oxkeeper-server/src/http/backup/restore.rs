@@ -41,8 +41,10 @@ async fn run(app: Arc<App>, body: Body, transfer: Transfer) -> Result<Zxid, Fail
     let record_bytes_max = storage.files.recover.record_bytes_max;
     let upload = blocking(move || upload.check_lengths(record_bytes_max).map(|()| upload)).await.map_err(invalid)?;
     let options = storage.files.recover.tree;
+    // Clients are still being served, and their buffers may take the other half.
+    let room = reporter.core.memory.second_tree_max() / 2;
     let (zxid, upload) =
-        blocking(move || upload.validate(options).map(|zxid| (zxid, upload))).await.map_err(invalid)?;
+        blocking(move || upload.validate_within(options, room).map(|zxid| (zxid, upload))).await.map_err(invalid)?;
     if info.ensemble.as_ref().is_some_and(|ensemble| ensemble.directory.get().is_observer) {
         tracing::info!("discarded the uploaded snapshot: an observer receives the restored data from the leader");
         return Ok(zxid);
