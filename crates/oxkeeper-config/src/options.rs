@@ -232,6 +232,10 @@ impl OptionDef {
         self.outside = Outside::Clamp;
         self
     }
+    pub(crate) const fn strict(mut self) -> OptionDef {
+        self.outside = Outside::Refuse;
+        self
+    }
     pub(crate) const fn also(mut self, names: &'static [&'static str]) -> OptionDef {
         self.also = names;
         self

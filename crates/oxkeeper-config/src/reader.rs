@@ -72,6 +72,25 @@ impl Reader {
         }
     }
 
+    /// A size that counts in `unit_bytes` unless it has a unit of its own. Returns bytes, or the default if it is not set.
+    pub fn scaled_size(&mut self, name: &str, unit_bytes: u64) -> Result<Option<u64>> {
+        let row = self.row(name);
+        let Kind::Int { min, max, default, .. } = row.kind else { panic!("{name} is no number") };
+        let bytes = |count: i64| count.unsigned_abs().saturating_mul(unit_bytes);
+        let Some(found) = self.sources.find(row) else { return Ok(default.map(bytes)) };
+        if number(row, &found).is_some() {
+            return Ok(self.int_opt(name)?.map(bytes));
+        }
+
+        match size_with_unit(&found.value).filter(|size| (bytes(min)..=bytes(max)).contains(size)) {
+            Some(size) => Ok(Some(size)),
+            None => {
+                let allowed = format!("{}, or a size such as 512m or 2Gi", row.allowed());
+                self.bad_expecting(row, &found, allowed).map(|()| default.map(bytes))
+            }
+        }
+    }
+
     pub fn float(&mut self, name: &str) -> Result<f64> {
         let row = self.row(name);
         let Kind::Float { min, max, default } = row.kind else { panic!("{name} is no fraction") };
@@ -220,15 +239,17 @@ impl Reader {
 
     /// An error or a warning about a value that its row does not allow.
     fn bad(&mut self, row: &'static OptionDef, found: &Found) -> Result<()> {
-        let error = wrong(row, found, row.allowed());
+        self.bad_expecting(row, found, row.allowed())
+    }
+
+    fn bad_expecting(&mut self, row: &'static OptionDef, found: &Found, allowed: String) -> Result<()> {
         if row.outside == Outside::Refuse || row.place == Place::ZooCfg {
-            return Err(error);
+            return Err(wrong(row, found, allowed));
         }
         let shown = shown(row, found);
         let text = format!(
-            "{}={shown}: expected {}; the default is used: {}",
+            "{}={shown}: expected {allowed}; the default is used: {}",
             found.key,
-            row.allowed(),
             match row.default_text() {
                 none if none.is_empty() => "nothing".to_string(),
                 default => default,
@@ -371,6 +392,22 @@ fn size(text: &str) -> Option<u64> {
         _ => return None,
     };
     number.parse::<u64>().ok()?.checked_mul(unit_bytes).filter(|bytes| *bytes > 0)
+}
+
+/// `2g`, `2Gi`, `1.5 GB`, `512MiB`. Every unit is a power of 1024, as for Java and Docker.
+fn size_with_unit(text: &str) -> Option<u64> {
+    let (number, unit) = text.split_at(text.find(|c: char| !c.is_ascii_digit() && c != '.')?);
+    let unit_bytes: u64 = match unit.trim().to_ascii_lowercase().as_str() {
+        "b" => 1,
+        "k" | "kb" | "ki" | "kib" => 1 << 10,
+        "m" | "mb" | "mi" | "mib" => 1 << 20,
+        "g" | "gb" | "gi" | "gib" => 1 << 30,
+        "t" | "tb" | "ti" | "tib" => 1 << 40,
+        _ => return None,
+    };
+
+    // Rounded up, because 0 turns a limit off.
+    Some((number.parse::<f64>().ok()? * unit_bytes as f64).ceil() as u64)
 }
 
 #[cfg(test)]

@@ -77,14 +77,14 @@ pub(super) const ROWS: &[OptionDef] = &[
     g(
         "memoryLimitInMb",
         int_unset(Unit::Count, 0, "the cgroup's limit, else the host's memory"),
-        "Memory that the server stays within, in MiB: at least 32, or 0 for no limit. Near it, writes that grow the tree are \
-         refused. Difference: Oxkeeper only.",
-    ),
+        "Memory that the server stays within, in MiB or with a unit (512m, 2Gi): at least 32, or 0 for no limit. Near it, \
+         writes that grow the tree are refused. Difference: Oxkeeper only.",
+    ).strict(),
     g(
         "diskMarginInMb",
         int_unset(Unit::Count, 1, "by the size of the data"),
-        "Free disk space, in MiB, below which creates and updates are refused. Difference: Oxkeeper only.",
-    ),
+        "Free disk space, in MiB or with a unit, below which creates and updates are refused. Difference: Oxkeeper only.",
+    ).strict(),
     g(
         "maxSessionWatches",
         int(Unit::Count, 0, 0),
@@ -98,7 +98,7 @@ pub(super) const ROWS: &[OptionDef] = &[
     g(
         "scrubRateInKb",
         long(Unit::Kib, 0, 1024),
-        "Data read per second by the background corruption scan; 0 disables it. Difference: Oxkeeper only.",
+        "Data read per second by the background corruption scan; 0 disables it. Also accepts a unit (4m). Difference: Oxkeeper only.",
     ),
     g(
         "snapshot.compression.method",

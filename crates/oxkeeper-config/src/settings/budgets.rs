@@ -1,11 +1,13 @@
 //! The limits on memory, disk space and single sessions.
 
-use super::{checked, positive};
+use super::positive;
 use crate::ConfigError;
 use crate::reader::Reader;
+use crate::sources::Found;
 
+const MIB: u64 = 1 << 20;
 /// An empty server needs about half of this.
-const MEMORY_MIB_MIN: i64 = 32;
+const MEMORY_MIB_MIN: u64 = 32;
 
 #[derive(Clone, Copy, Debug, Default)]
 #[non_exhaustive]
@@ -22,18 +24,18 @@ pub struct Budgets {
 
 impl Budgets {
     pub(crate) fn read(r: &mut Reader) -> Result<Budgets, ConfigError> {
-        let bytes = |mib| checked::<u64>(mib) << 20;
-        let memory = r.int_opt("memoryLimitInMb")?;
-        if let Some(mib @ 1..MEMORY_MIB_MIN) = memory {
+        let memory_bytes = r.scaled_size("memoryLimitInMb", MIB)?;
+        if memory_bytes.is_some_and(|bytes| (1..MEMORY_MIB_MIN * MIB).contains(&bytes)) {
             let row = r.row("memoryLimitInMb");
-            let at = r.sources.find(row).expect("it has a value").at;
-            let text =
-                format!("memoryLimitInMb={mib} is too small: give at least {MEMORY_MIB_MIN} (MiB), or 0 for no limit");
+            let Found { at, value, .. } = r.sources.find(row).expect("it has a value");
+            let text = format!(
+                "memoryLimitInMb={value} is too small: give at least {MEMORY_MIB_MIN} (MiB), or 0 for no limit"
+            );
             return Err(ConfigError::Conflict { at, text });
         }
         Ok(Budgets {
-            memory_bytes: memory.map(bytes),
-            disk_margin_bytes: r.int_opt("diskMarginInMb")?.map(bytes),
+            memory_bytes,
+            disk_margin_bytes: r.scaled_size("diskMarginInMb", MIB)?,
             session_watches_max: positive(r.int("maxSessionWatches")?),
             session_ephemerals_max: positive(r.int("maxSessionEphemerals")?),
         })

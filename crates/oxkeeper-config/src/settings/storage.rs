@@ -127,7 +127,7 @@ impl Storage {
             batch_transactions_max: positive(r.int("maxBatchSize")?),
             snap_retain_count: checked(r.int("autopurge.snapRetainCount")?),
             purge_interval_ms: positive(r.hours_ms("autopurge.purgeInterval")?),
-            scrub_bytes_per_second: Some(kib(r.int("scrubRateInKb")?)).filter(|rate| *rate > 0),
+            scrub_bytes_per_second: r.scaled_size("scrubRateInKb", 1 << 10)?.filter(|rate| *rate > 0),
             compression: match r.choice("snapshot.compression.method")? {
                 "gz" => Compression::Gzip,
                 "snappy" => Compression::Snappy,

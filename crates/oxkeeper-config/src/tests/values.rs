@@ -285,3 +285,26 @@ fn an_invalid_snapshot_setting_does_not_count_as_set() {
         assert_eq!(load_all(&base(line), &[]).unwrap().proportional_snapshots, is_default, "{line}");
     }
 }
+
+#[test]
+fn our_size_keys_accept_units() {
+    let budgets = |line: &str| load_all(&base(line), &[]).unwrap().budgets;
+    for (value, mib) in [("2048", 2048), ("2g", 2048), ("2Gi", 2048), ("512MiB", 512), ("1.5 GB", 1536), ("65536k", 64)]
+    {
+        assert_eq!(budgets(&format!("memoryLimitInMb={value}")).memory_bytes, Some(mib << 20), "{value}");
+        assert_eq!(budgets(&format!("diskMarginInMb={value}")).disk_margin_bytes, Some(mib << 20), "{value}");
+    }
+
+    assert_eq!(budgets("memoryLimitInMb=0").memory_bytes, Some(0));
+    assert_eq!(load("scrubRateInKb=4m").storage.scrub_bytes_per_second, Some(4 << 20));
+}
+
+#[test]
+fn an_unreadable_memory_limit_or_disk_margin_prevents_the_start() {
+    for key in ["memoryLimitInMb", "diskMarginInMb"] {
+        for value in ["lots", "2x", "g", "-1", "-2g", "1k", "1.2.3g", "75%", "2g # heap", "99999999999t"] {
+            let error = load_all(&base(&format!("{key}={value}")), &[]).unwrap_err().to_string();
+            assert!(error.contains(key) && error.contains(value), "{error}");
+        }
+    }
+}
