@@ -5,6 +5,7 @@
 //!
 //! Large data has its own allocation, which responses, images and views share.
 
+use crate::relocation::Relocation;
 use oxkeeper_proto::splice::SharedBytes;
 use oxkeeper_types::Zxid;
 use std::alloc::{Layout, alloc, dealloc, handle_alloc_error};
@@ -15,8 +16,10 @@ use std::ptr::{NonNull, copy_nonoverlapping};
 const NULL_DATA: u32 = u32::MAX;
 /// Set in `name_word` if a [`Modified`] follows the name.
 const IS_MODIFIED: u32 = 1 << 31;
-/// Data from this size is shared. It lies within a size class of the allocator, so that a value which shrinks below it does
-/// not need a larger block for its name.
+/// Data from this size has its own allocation, so that the name does not push a value of 4 KiB into a block of 5 KiB. It lies
+/// within a size class of the allocator, so that a value which shrinks below it does not need a larger block for its name.
+pub(crate) const SEPARATE_BYTES_MIN: usize = 15 << 7;
+/// Responses share data from this size, and copy smaller data.
 pub(crate) const SHARED_BYTES_MIN: usize = 15 << 10;
 
 /// A [`SharedBytes`] after `into_raw`.
@@ -30,7 +33,7 @@ pub(crate) struct Modified {
 }
 
 /// Invariant: `ptr` is an exclusive allocation of `self.capacity()` bytes. It holds the name as UTF-8, an unaligned
-/// [`Modified`] if flagged, and the data. From [`SHARED_BYTES_MIN`], an unaligned [`SharedPtr`] that owns one reference
+/// [`Modified`] if flagged, and the data. From [`SEPARATE_BYTES_MIN`], an unaligned [`SharedPtr`] that owns one reference
 /// replaces the data.
 pub(crate) struct Content {
     ptr: NonNull<u8>,
@@ -67,7 +70,7 @@ fn length(n: usize, what: &str) -> u32 {
 
 /// The room that data takes in the node's own allocation.
 fn inline_len(data_len: usize) -> usize {
-    if data_len < SHARED_BYTES_MIN { data_len } else { size_of::<SharedPtr>() }
+    if data_len < SEPARATE_BYTES_MIN { data_len } else { size_of::<SharedPtr>() }
 }
 
 fn used(name_len: usize, modified: Option<Modified>, data: Option<&[u8]>) -> usize {
@@ -103,7 +106,7 @@ impl Content {
 
     #[inline]
     fn shared_ptr(&self) -> Option<SharedPtr> {
-        let is_shared = self.data_len() >= SHARED_BYTES_MIN;
+        let is_shared = self.data_len() >= SEPARATE_BYTES_MIN;
         // SAFETY: by the invariant, a pointer was written at this offset.
         is_shared.then(|| unsafe { self.ptr.add(self.data_offset()).cast().read_unaligned() })
     }
@@ -111,6 +114,10 @@ impl Content {
     /// Another reference to the data, if it is large.
     #[inline]
     pub(crate) fn shared(&self) -> Option<SharedBytes> {
+        if self.data_len() < SHARED_BYTES_MIN {
+            return None;
+        }
+
         // SAFETY: the pointer owns a reference, which `ManuallyDrop` leaves to it.
         let own = ManuallyDrop::new(unsafe { SharedBytes::from_raw(self.shared_ptr()?) });
         Some(SharedBytes::clone(&own))
@@ -153,6 +160,21 @@ impl Content {
         }
     }
 
+    pub(crate) fn relocate(&mut self, relocation: &mut Relocation) {
+        relocation.visit(self.ptr.addr().get(), self.capacity(), || {
+            *self = self.clone();
+            self.ptr.addr().get()
+        });
+
+        let Some(shared) = self.shared_ptr() else { return };
+        // SAFETY: the pointer owns a reference, which `ManuallyDrop` leaves to it.
+        let mut own = ManuallyDrop::new(unsafe { SharedBytes::from_raw(shared) });
+        // Data that a response or an image also holds stays in place.
+        if let Some(data) = SharedBytes::get_mut(&mut own) {
+            relocation.visit_vec(data);
+        }
+    }
+
     /// # Safety
     ///
     /// The allocation must have the capacity that [`used`] leads to for the name and the arguments.
@@ -171,7 +193,7 @@ impl Content {
             }
 
             let target = self.ptr.add(self.data_offset());
-            if bytes.len() < SHARED_BYTES_MIN {
+            if bytes.len() < SEPARATE_BYTES_MIN {
                 copy_nonoverlapping(bytes.as_ptr(), target.as_ptr(), bytes.len());
             } else {
                 target.cast::<SharedPtr>().write_unaligned(SharedBytes::into_raw(SharedBytes::new(bytes.to_vec())));
@@ -224,7 +246,14 @@ mod tests {
     fn shared_data_outlives_its_replacement() {
         let old = vec![1; SHARED_BYTES_MIN];
         let modified = Some(Modified { zxid: Zxid(3), time: 4 });
-        for length in [0, size_of::<SharedPtr>(), SHARED_BYTES_MIN - 1, SHARED_BYTES_MIN, 2 * SHARED_BYTES_MIN] {
+        for length in [
+            0,
+            size_of::<SharedPtr>(),
+            SEPARATE_BYTES_MIN - 1,
+            SEPARATE_BYTES_MIN,
+            SHARED_BYTES_MIN,
+            2 * SHARED_BYTES_MIN,
+        ] {
             for before in [None, modified] {
                 let mut content = Content::new("odd", before, Some(&old));
                 let response = content.shared().unwrap();
@@ -261,6 +290,24 @@ mod tests {
                     assert_eq!((copy.name(), copy.data()), (name, Some(&bytes[..to])));
                 }
             }
+        }
+    }
+
+    #[test]
+    fn data_is_relocated_unless_a_response_holds_it() {
+        let data = vec![7; SHARED_BYTES_MIN];
+        for is_held in [false, true] {
+            let mut content = Content::new("n", None, Some(&data));
+            let address = content.data().unwrap().as_ptr();
+            let _response = content.shared().filter(|_| is_held);
+
+            let mut relocation = Relocation::default();
+            content.relocate(&mut relocation);
+            relocation.end_census();
+            content.relocate(&mut relocation);
+
+            assert_eq!((content.name(), content.data()), ("n", Some(&data[..])));
+            assert_eq!(content.data().unwrap().as_ptr() == address, is_held);
         }
     }
 }

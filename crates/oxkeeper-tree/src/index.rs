@@ -4,6 +4,7 @@
 //! growing never touches a node. They are sharded, so that no single resize takes long.
 
 use crate::node::{NodeId, Record};
+use crate::relocation::Relocation;
 use crate::slab::Slab;
 use foldhash::fast::FixedState;
 use std::hash::{BuildHasher, Hasher};
@@ -39,15 +40,18 @@ impl Shard {
 
     fn insert(&mut self, entry: Entry) {
         if (self.used + 1) * 4 > self.slots.len() * 3 {
-            let larger = vec![EMPTY; (self.slots.len() * 2).max(SLOTS_MIN)].into_boxed_slice();
-            for old in std::mem::replace(&mut self.slots, larger) {
-                if old.id != NodeId::NONE {
-                    self.put(old);
-                }
-            }
+            self.resize((self.slots.len() * 2).max(SLOTS_MIN));
         }
         self.put(entry);
         self.used += 1;
+    }
+
+    fn resize(&mut self, slots: usize) {
+        for old in std::mem::replace(&mut self.slots, vec![EMPTY; slots].into_boxed_slice()) {
+            if old.id != NodeId::NONE {
+                self.put(old);
+            }
+        }
     }
 
     fn put(&mut self, entry: Entry) {
@@ -149,6 +153,31 @@ impl Index {
     pub(crate) fn remove(&mut self, hash: u32, id: NodeId) {
         assert!(self.shards[self.shard_of(hash)].remove(hash, id), "node {id:?} is not in the index under {hash:x}");
     }
+
+    pub(crate) fn shard_count(&self) -> usize {
+        self.shards.len()
+    }
+
+    /// Shrinks a table, if it exists, so that it is at most two thirds full. Returns the work, in bytes.
+    pub(crate) fn shrink(&mut self, shard: usize) -> usize {
+        let Some(shard) = self.shards.get_mut(shard) else { return 0 };
+        let slots = (shard.used * 3 / 2).next_power_of_two().max(SLOTS_MIN);
+        if slots >= shard.slots.len() {
+            return 0;
+        }
+
+        let work = size_of_val(&*shard.slots);
+        shard.resize(slots);
+        work
+    }
+
+    pub(crate) fn relocate(&mut self, shard: usize, relocation: &mut Relocation) {
+        let Some(Shard { slots, .. }) = self.shards.get_mut(shard) else { return };
+        relocation.visit(slots.as_ptr().addr(), size_of_val(&**slots), || {
+            *slots = slots.clone();
+            slots.as_ptr().addr()
+        });
+    }
 }
 
 #[cfg(test)]
@@ -192,5 +221,18 @@ mod tests {
             }
         }
         assert!(!shard.remove(0, NodeId(u32::MAX - 1)));
+    }
+
+    #[test]
+    fn a_shrunk_table_keeps_its_entries() {
+        let mut index = Index::new(1);
+        (0..1000).map(NodeId).for_each(|id| index.insert(index.hash(id, "n"), id));
+        (10..1000).map(NodeId).for_each(|id| index.remove(index.hash(id, "n"), id));
+
+        index.shrink(0);
+        assert_eq!(index.shards[0].slots.len(), 16);
+
+        (0..10).map(NodeId).for_each(|id| index.remove(index.hash(id, "n"), id));
+        assert_eq!(index.shards[0].used, 0);
     }
 }

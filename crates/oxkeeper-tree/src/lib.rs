@@ -17,6 +17,7 @@
 mod acl_cache;
 mod apply;
 mod change;
+mod compaction;
 mod container;
 mod content;
 pub mod content_proof;
@@ -30,6 +31,7 @@ mod memory;
 mod node;
 mod quota;
 mod read;
+mod relocation;
 mod replay;
 mod segment;
 mod sessions;
@@ -38,6 +40,7 @@ mod tree;
 mod view;
 
 pub use change::{Applied, Change, ChangeKind};
+pub use compaction::Compaction;
 pub use digest::{ContentCrc, DigestCheck, content_crc, is_digested, node_digest, node_digest_of};
 pub use image::{ImageCursor, ImageId, ImageProgress};
 pub use load::{ImageLoader, LoadError, LoadErrorKind, Loaded};

@@ -1,6 +1,6 @@
 //! Estimates the memory that the tree takes, in constant time and including the allocator's rounding.
 
-use crate::content::{Content, Modified, SHARED_BYTES_MIN};
+use crate::content::{Content, Modified, SEPARATE_BYTES_MIN};
 use crate::node::{Extension, Record};
 use crate::segment::Segment;
 use crate::slab::Slab;
@@ -17,6 +17,7 @@ pub(crate) const PRE_IMAGE_BYTES: usize = 112;
 const SESSION_BYTES: usize = 128;
 /// The pointer to a shared buffer, and the block with its reference counts.
 const SHARING_BYTES: usize = 64;
+const OS_PAGE_BYTES: usize = 4 << 10;
 
 /// The memory of a tree, in bytes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -24,7 +25,7 @@ const SHARING_BYTES: usize = 64;
 pub struct Memory {
     /// Nodes, ACLs and sessions: what a copy of the tree would take.
     pub live: u64,
-    /// The slots of deleted nodes, which only new nodes can reuse.
+    /// The slots of deleted nodes, until new nodes reuse them or [`Tree::compact`] frees them.
     pub vacant: u64,
     /// The old states of nodes that have changed since a snapshot in progress began.
     pub saved: u64,
@@ -40,7 +41,7 @@ impl Memory {
 }
 
 /// The block that mimalloc or jemalloc uses for `bytes`: four sizes for each power of two.
-fn block_bytes(bytes: usize) -> usize {
+pub(crate) fn block_bytes(bytes: usize) -> usize {
     bytes.next_multiple_of((bytes.next_power_of_two() / 8).clamp(16, 64 << 10))
 }
 
@@ -48,8 +49,9 @@ fn block_bytes(bytes: usize) -> usize {
 pub(crate) fn content_bytes(content: &Content) -> usize {
     let head = content.name().len() + size_of::<Modified>();
     match content.data_len() {
-        data @ ..SHARED_BYTES_MIN => block_bytes(head + data),
-        data => block_bytes(head) + SHARING_BYTES + block_bytes(data),
+        data @ ..SEPARATE_BYTES_MIN => block_bytes(head + data),
+        // The rest of a large block is never written, so it does not become resident.
+        data => block_bytes(head) + SHARING_BYTES + block_bytes(data).min(data.next_multiple_of(OS_PAGE_BYTES)),
     }
 }
 
@@ -64,8 +66,7 @@ impl Tree {
         let (nodes, extensions) = (self.nodes.len(), self.extensions.len());
         let extension_bytes = Slab::<Extension>::SLOT_BYTES;
         let slots = nodes * NODE_BYTES + extensions * extension_bytes + self.sessions.len() * SESSION_BYTES;
-        let vacant = (self.nodes.slots() as usize - nodes) * SLOT_BYTES
-            + (self.extensions.slots() as usize - extensions) * extension_bytes;
+        let vacant = self.nodes.vacant() * SLOT_BYTES + self.extensions.vacant() * extension_bytes;
         let segments = self.segments.slab.len() * Slab::<Segment>::SLOT_BYTES;
         Memory {
             live: (slots + segments + self.content_bytes + self.acls.bytes()) as u64,
@@ -112,5 +113,13 @@ mod tests {
         tree.thaw(image);
         apply(&mut tree, Txn::Delete { op: OpCode::Delete, path });
         assert_eq!(tree.memory(), Memory { vacant: SLOT_BYTES as u64, ..empty });
+    }
+
+    #[test]
+    fn common_sizes_lose_little_to_rounding() {
+        for size in [2 << 10, 4000, 4 << 10, 8 << 10, 10_000, 32_000, 32 << 10, 100_000, 300_000, 1_000_000] {
+            let bytes = content_bytes(&Content::new("node-0000000001", None, Some(&vec![0; size])));
+            assert!((size..size + size / 20).contains(&bytes), "{size} bytes take {bytes}");
+        }
     }
 }

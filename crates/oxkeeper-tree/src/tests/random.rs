@@ -208,6 +208,12 @@ fn hints(txn: &Txn, out: &mut Vec<ContentCrc>) {
 
 /// Applies an operation to both; they must agree on result and changes.
 pub fn step(tree: &mut Tree, model: &mut Model, session: i64, op: &Op, n: i64, raw: bool) -> TxnEntry {
+    // Compaction must be invisible to the model, to images and to views.
+    if n % 3 == 0 {
+        let mut pass = Compaction::default();
+        while tree.compact(&mut pass) {}
+    }
+
     let mut entry = entry_for(model, session, op, n, raw);
     let order: Vec<String> = tree.ephemerals_of(SessionId(session)).collect();
     let expected = model.apply(&entry, &order);
@@ -235,9 +241,11 @@ proptest! {
     #[test]
     fn any_history_matches_the_model(ops in history(true, 60), raw in any::<bool>()) {
         let (mut tree, mut model) = (Tree::new(options()), Model::new());
+        let mut pass = Compaction::default();
         model.check(&tree);
         for (n, (session, op)) in ops.iter().enumerate() {
             step(&mut tree, &mut model, *session, op, n as i64 + 1, raw);
+            tree.compact(&mut pass);
             model.check(&tree);
         }
         assert_eq!(tree.digest_mismatches(), 0);
