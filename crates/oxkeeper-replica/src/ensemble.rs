@@ -100,7 +100,7 @@ impl Ensemble {
         self.consensus.zab()
     }
 
-    /// For the released methods that enable Zab's features after construction.
+    /// For changing Zab's features after construction.
     pub fn zab_mut(&mut self) -> &mut Zab {
         self.consensus.zab_mut()
     }

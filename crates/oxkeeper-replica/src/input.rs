@@ -31,6 +31,11 @@ pub enum Event {
     DiskRoom(Option<u64>),
     /// The most that the tree may [need](oxkeeper_tree::Memory::needed) from now on, if its memory is limited.
     MemoryBudget(Option<u64>),
+    /// The memory limit has changed. See [`oxkeeper_zab::Zab::limit_history`].
+    HistoryLimit {
+        bytes: usize,
+        observer_master_bytes: Option<usize>,
+    },
     /// The response to [`crate::Signals::query_oracle`]: whether this server may serve without the other voter.
     Oracle {
         is_granted: bool,

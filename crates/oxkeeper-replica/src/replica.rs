@@ -222,6 +222,9 @@ impl Replica {
             }
             (_, None) => {}
             (Event::Start, Some(ensemble)) => ensemble.drive(cx, service, ZabEvent::Start),
+            (Event::HistoryLimit { bytes, observer_master_bytes }, Some(ensemble)) => {
+                ensemble.zab_mut().limit_history(bytes, observer_master_bytes);
+            }
             (Event::Admission(event), Some(ensemble)) => ensemble.on_admission_event(cx, service, event),
             (Event::Lease(event), Some(ensemble)) => ensemble.on_lease_event(cx, service, event),
             (Event::Oracle { is_granted }, Some(ensemble)) => {

@@ -28,7 +28,7 @@
 //! | [`settings`] | turns the configuration into each component's options | |
 //! | [`http`] | the AdminServer and the Prometheus port | `http`, `http-worker` |
 //! | [`admin`] | four-letter words and the metrics catalogue | `admin` |
-//! | [`core`](crate::core) | drives the replica | `core` |
+//! | [`core`](crate::core) | drives the replica | `core`, `memory` |
 //! | [`client`] | client connections | `io-N`, `sasl-N` |
 //! | [`peer`] | election and quorum ports | `peers`, `link-N-in`, `link-N-out` |
 //! | [`persistence`] | recovery, transaction log, snapshots | `disk`, `metadata`, `snapshot`, `scrub`, `space` |

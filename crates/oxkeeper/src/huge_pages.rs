@@ -10,6 +10,7 @@ use std::fs::{File, read_to_string};
 use std::io;
 use std::ops::Range;
 use std::os::unix::fs::FileExt;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
 const ENABLED: &str = "/sys/kernel/mm/transparent_hugepage/enabled";
@@ -32,13 +33,13 @@ const ENTRY: usize = 8;
 const MADV_COLLAPSE: libc::c_int = 25;
 
 /// Starts the monitoring thread, unless huge pages are unsupported or disabled. It runs until the process exits.
-pub fn start(memory_limit: u64) {
+pub fn start(memory_limit: &'static AtomicU64) {
     let Some(mut heap) = Heap::open() else { return };
-    // Collapsing adds up to a third, which no budget counts.
-    heap.resident_max = memory_limit / 4;
     let spawned = std::thread::Builder::new().name("huge-pages".into()).spawn(move || {
         loop {
             std::thread::sleep(INTERVAL);
+            // Collapsing adds up to a third, which no budget counts.
+            heap.resident_max = memory_limit.load(Relaxed) / 4;
             if let Err(error) = heap.look() {
                 tracing::debug!("no huge pages: {error}");
                 return;

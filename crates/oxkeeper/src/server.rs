@@ -78,7 +78,7 @@ pub fn run(arguments: &ServerArguments) -> ExitCode {
         Err(stopped) => return failed(&format!("--accept-data-loss-after: {}", stopped.text), EXIT_CONFIG),
     };
     match http_options(&config, arguments) {
-        Ok(http) => serve(&config, http, accepted, memory_limit),
+        Ok(http) => serve(&config, http, accepted),
         Err(error) => failed(&error.to_string(), EXIT_CONFIG),
     }
 }
@@ -99,7 +99,7 @@ fn http_options(config: &ServerConfig, arguments: &ServerArguments) -> Result<Ht
     Ok(HttpOptions::new(config, &jvm::properties(jvm::SERVER, &command_line, &process_variable)?)?)
 }
 
-fn serve(config: &ServerConfig, http: HttpOptions, accepted: Option<Zxid>, memory_limit: u64) -> ExitCode {
+fn serve(config: &ServerConfig, http: HttpOptions, accepted: Option<Zxid>) -> ExitCode {
     // The first signal sets the flag; once it is set, a second one exits immediately.
     let stopping = Arc::new(AtomicBool::new(false));
     let armed = [SIGTERM, SIGINT].iter().try_for_each(|signal| {
@@ -118,7 +118,7 @@ fn serve(config: &ServerConfig, http: HttpOptions, accepted: Option<Zxid>, memor
         Err(error) => return failed(&format!("cannot handle signals: {error}"), 1),
     };
     let settings = match ServerSettings::new(config, random::from_system()) {
-        Ok(settings) => settings,
+        Ok(settings) => settings.with_own_heap(crate::allocator::purge, crate::allocator::set_limit),
         Err(error) => return failed(&error.to_string(), if awaits_dns(config) { 1 } else { EXIT_CONFIG }),
     };
     let members_file = settings.ensemble.as_ref().and_then(|ensemble| ensemble.peers.members_file.as_ref());
@@ -153,7 +153,7 @@ fn serve(config: &ServerConfig, http: HttpOptions, accepted: Option<Zxid>, memor
     log_started(config);
     server.log_slow_requests(config.slow_request_threshold);
     #[cfg(target_os = "linux")]
-    crate::huge_pages::start(memory_limit);
+    crate::huge_pages::start(&crate::allocator::LIMIT);
     // Even without a quorum: an operator who starts the members one by one must not be blocked.
     notify_systemd(NotifyState::Ready);
     match signals.forever().next() {

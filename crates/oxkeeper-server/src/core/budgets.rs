@@ -33,9 +33,14 @@ impl Budgets {
         watches.limits_mut().bytes_max = memory.watches_max();
     }
 
+    /// Makes the replica measure the tree again, which compaction shrinks without a write.
+    pub fn resend(&mut self) {
+        self.tree_budget = None;
+    }
+
     /// The tree's budget, if it has changed.
     pub fn take_change(&mut self, memory: &MemoryState) -> Option<u64> {
-        let budget = memory.tree_budget();
+        let budget = memory.tree_budget().map(|budget| budget.min(memory.backstop()));
         budget.filter(|_| std::mem::replace(&mut self.tree_budget, budget) != budget)
     }
 

@@ -215,6 +215,7 @@ impl<R: CoreReplica + 'static> EventLoop<R> {
         let memory = &share.queue.memory;
         if budgets.is_due(now.monotonic) {
             budgets.measure(memory, &state.tree, &mut lock(&share.serving.watches), now.monotonic);
+            budgets.resend();
         }
         budgets.warn_if_low(memory, &share.queue.incidents.journal);
         if let Some(budget) = budgets.take_change(memory) {

@@ -6,6 +6,7 @@ mod leases;
 mod outboxes;
 mod probe;
 mod read_metrics;
+pub(crate) mod reclaim;
 pub mod replica;
 mod transfer;
 

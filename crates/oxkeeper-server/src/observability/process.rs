@@ -24,6 +24,12 @@ impl ProcessUsage {
     }
 }
 
+/// The resident memory that the kernel cannot drop, unlike the pages of the program's file.
+pub(crate) fn anonymous_bytes() -> Option<u64> {
+    let kib = field(&read_to_string("/proc/self/status").ok()?, "RssAnon:")?;
+    u64::try_from(kib * 1024).ok()
+}
+
 fn parse(stat: &str, status: &str, boot_time: i64) -> Option<ProcessUsage> {
     // Columns are numbered as in proc(5). The second one, the program's name, may contain anything.
     let (_, rest) = stat.rsplit_once(')')?;

@@ -19,6 +19,14 @@ pub(crate) struct Features {
     pub client_sasl: Option<ClientSasl>,
     pub budgets: Budgets,
     pub memory: Option<MemoryLimit>,
+    pub heap: Option<Heap>,
+}
+
+/// See [`super::ServerSettings::with_own_heap`].
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Heap {
+    pub purge: fn(),
+    pub on_resize: fn(u64),
 }
 
 impl Features {
@@ -32,6 +40,7 @@ impl Features {
             client_sasl: ClientSasl::from_config(config)?,
             budgets: config.budgets,
             memory: MemoryLimit::of(config),
+            heap: None,
         })
     }
 
@@ -41,7 +50,11 @@ impl Features {
         setup.session_ephemerals_max = self.budgets.session_ephemerals_max;
         if let Some(limit) = self.memory {
             setup.zab_features.history_bytes_max = Some(limit.history());
-            setup.zab_features.observer_master_bytes.iter_mut().for_each(|bytes| *bytes = limit.backlog().min(*bytes));
+            setup.zab_features.observer_master_bytes = self.observer_master_bytes(limit);
         }
+    }
+
+    pub fn observer_master_bytes(&self, limit: MemoryLimit) -> Option<usize> {
+        self.topology.observer_master_bytes().map(|bytes| bytes.min(limit.backlog()))
     }
 }

@@ -2,6 +2,9 @@
 
 use crate::shared::memory::MemoryLimit;
 use oxkeeper_config::ServerConfig;
+use rustix::io::Errno;
+use std::cell::Cell;
+use std::io;
 use std::path::{Path, PathBuf};
 
 type Read<'a> = &'a dyn Fn(&Path) -> Option<String>;
@@ -18,20 +21,57 @@ impl MemoryLimit {
 
     /// What Linux allows this process.
     pub fn of_system() -> Option<MemoryLimit> {
-        detect(&|path| std::fs::read(path).ok().map(|bytes| String::from_utf8_lossy(&bytes).into_owned()))
+        SystemLimit::find().read()
     }
 }
 
-fn detect(read: Read) -> Option<MemoryLimit> {
+/// Reads the system's limit, which changes when a container is resized.
+pub(crate) struct SystemLimit {
+    /// The cgroup lines of `mountinfo`, which can be long.
+    mounts: String,
+}
+
+impl SystemLimit {
+    pub fn find() -> SystemLimit {
+        let all = read_lossy(Path::new("/proc/self/mountinfo")).unwrap_or_default();
+        SystemLimit { mounts: all.split_inclusive('\n').filter(|line| line.contains(" - cgroup")).collect() }
+    }
+
+    /// Also `None` while descriptors or memory are short, which must not look as if a limit had been removed.
+    pub fn read(&self) -> Option<MemoryLimit> {
+        let is_incomplete = Cell::new(false);
+        let note = |error: io::Error| {
+            if matches!(Errno::from_io_error(&error), Some(Errno::MFILE | Errno::NFILE | Errno::NOMEM)) {
+                is_incomplete.set(true);
+            }
+        };
+
+        let limit = detect(&self.mounts, &|path| read_lossy(path).map_err(note).ok());
+        limit.filter(|_| !is_incomplete.get())
+    }
+}
+
+fn read_lossy(path: &Path) -> io::Result<String> {
+    std::fs::read(path).map(|bytes| String::from_utf8_lossy(&bytes).into_owned())
+}
+
+fn detect(mounts: &str, read: Read) -> Option<MemoryLimit> {
     let text = |path: &str| read(Path::new(path)).unwrap_or_default();
-    let (meminfo, groups, mounts) = (text("/proc/meminfo"), text("/proc/self/cgroup"), text("/proc/self/mountinfo"));
+    let meminfo = text("/proc/meminfo");
+    let groups = text("/proc/self/cgroup");
     let host_kib = meminfo.lines().find_map(|line| line.strip_prefix("MemTotal:")?.split_whitespace().next());
     let host = host_kib.and_then(|kib| kib.parse::<u64>().ok()).map(|kib| (kib << 10, "the host"));
     let files = mounts.lines().filter_map(|mount| limit_files(mount, &groups)).flatten();
     // Without a limit, version 2 has `max`, and version 1 a number above any host's memory.
-    let cgroups = files.filter_map(|file| Some((read(&file)?.trim().parse().ok()?, "the cgroup")));
+    let cgroups = files.filter_map(|file| Some((parse_limit(&read(&file)?)?, "the cgroup")));
     let (bytes, source) = host.into_iter().chain(cgroups).min_by_key(|(bytes, _)| *bytes)?;
     Some(MemoryLimit { bytes, source })
+}
+
+/// Takes a file with one number, or `memory.stat`.
+fn parse_limit(text: &str) -> Option<u64> {
+    let inherited = text.lines().find_map(|line| line.strip_prefix("hierarchical_memory_limit "));
+    inherited.unwrap_or(text).trim().parse().ok()
 }
 
 /// The limits of the process's cgroup and of its ancestors, if this line of `mountinfo` is a hierarchy with memory.
@@ -53,7 +93,9 @@ fn limit_files(mount: &str, groups: &str) -> Option<Vec<PathBuf>> {
     // A container may see only its own part of the hierarchy.
     let below = Path::new(group).strip_prefix(root).unwrap_or(Path::new(""));
     let dirs = below.ancestors().map(|dir| point.join(dir));
-    Some(dirs.flat_map(|dir| files.iter().map(move |file| dir.join(file))).collect())
+    // Version 1 also reports the limits of the ancestors that it hides.
+    let inherited = (!is_v2).then(|| point.join(below).join("memory.stat"));
+    Some(dirs.flat_map(|dir| files.iter().map(move |file| dir.join(file))).chain(inherited).collect())
 }
 
 #[cfg(test)]
@@ -64,10 +106,10 @@ mod tests {
     const V2: &str = "46 36 0:42 / /sys/fs/cgroup rw,relatime - cgroup2 cgroup2 rw";
 
     fn limit(mounts: &str, groups: &str, files: &[(&str, &str)]) -> (u64, &'static str) {
-        let proc = [("/proc/meminfo", "MemTotal:   4000 kB\n"), ("/proc/self/mountinfo", mounts)];
+        let proc = [("/proc/meminfo", "MemTotal:   4000 kB\n")];
         let all = [&proc[..], &[("/proc/self/cgroup", groups)], files].concat();
         let read = |path: &Path| all.iter().find(|(name, _)| path == Path::new(name)).map(|(_, text)| text.to_string());
-        detect(&read).map(|limit| (limit.bytes, limit.source)).unwrap()
+        detect(mounts, &read).map(|limit| (limit.bytes, limit.source)).unwrap()
     }
 
     #[test]
@@ -83,6 +125,18 @@ mod tests {
         let (groups, file) = ("5:cpu:/x\n4:memory:/docker/1\n0::/\n", "/sys/fs/cgroup/memory/memory.limit_in_bytes");
         assert_eq!(limit(V1, groups, &[(file, "1000\n")]), (1000, "the cgroup"));
         assert_eq!(limit(V1, groups, &[(file, "9223372036854771712\n")]), (4_096_000, "the host"));
-        assert_eq!(detect(&|_| None), None);
+        assert_eq!(detect("", &|_| None), None);
+    }
+
+    #[test]
+    fn version_1_reports_the_limit_of_a_hidden_parent() {
+        let files = [
+            ("/sys/fs/cgroup/memory/memory.limit_in_bytes", "9223372036854771712\n"),
+            (
+                "/sys/fs/cgroup/memory/memory.stat",
+                "rss 7\nhierarchical_memory_limit 5000\nhierarchical_memsw_limit 9000\n",
+            ),
+        ];
+        assert_eq!(limit(V1, "4:memory:/docker/1\n", &files), (5000, "the cgroup"));
     }
 }

@@ -14,6 +14,7 @@ mod topology;
 pub use crate::legacy::settings::*;
 pub use crate::shared::memory::MemoryLimit;
 pub(crate) use features::Features;
+pub(crate) use memory::SystemLimit;
 pub use oxkeeper_peer::dial::QuorumDialer;
 
 use crate::observability::audit_log::AuditOptions;
@@ -68,6 +69,14 @@ impl ServerSettings {
     pub fn new(config: &ServerConfig, seed: u64) -> io::Result<ServerSettings> {
         let settings = ServerSettings::basic(config, seed)?;
         Ok(ServerSettings { features: Features::new(config)?, ..settings })
+    }
+
+    /// For a server that has its process to itself, so that all resident memory counts against its limit. `purge` returns the
+    /// allocator's free pages to the system, and `on_resize` receives each new limit in bytes.
+    #[doc(hidden)]
+    pub fn with_own_heap(mut self, purge: fn(), on_resize: fn(u64)) -> ServerSettings {
+        self.features.heap = Some(features::Heap { purge, on_resize });
+        self
     }
 
     /// Leaves all [`Features`] off.

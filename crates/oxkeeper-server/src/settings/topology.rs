@@ -21,8 +21,12 @@ impl Topology {
         })
     }
 
+    pub fn observer_master_bytes(&self) -> Option<usize> {
+        self.observer_port.map(|_| self.retained_bytes)
+    }
+
     pub fn configure_replica(&self, setup: &mut Setup) {
-        setup.zab_features.observer_master_bytes = self.observer_port.map(|_| self.retained_bytes);
+        setup.zab_features.observer_master_bytes = self.observer_master_bytes();
         setup.zab_features.oracle = self.oracle_path.is_some();
     }
 

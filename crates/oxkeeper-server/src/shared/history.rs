@@ -14,7 +14,6 @@ use oxkeeper_storage::Disk;
 use oxkeeper_storage::snapshot::SnapshotWriter;
 use oxkeeper_tree::Tree;
 use oxkeeper_types::limits::DISK_BYTES_MAX;
-use std::sync::OnceLock;
 
 /// What the log and snapshot code needs from the rest of the server.
 #[derive(Clone)]
@@ -34,11 +33,16 @@ pub struct ReceivedSnapshot {
 }
 
 /// Bytes waiting to be logged, counted from when a request is read. Producers check it for back-pressure.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub struct Backlog {
     bytes: AtomicUsize,
-    /// A limit below the default.
-    bytes_max: OnceLock<usize>,
+    bytes_max: AtomicUsize,
+}
+
+impl Default for Backlog {
+    fn default() -> Backlog {
+        Backlog { bytes: AtomicUsize::new(0), bytes_max: AtomicUsize::new(DISK_BYTES_MAX) }
+    }
 }
 
 impl Backlog {
@@ -60,10 +64,10 @@ impl Backlog {
         pause_for(self.bytes.load(Relaxed), self.max())
     }
     fn max(&self) -> usize {
-        *self.bytes_max.get().unwrap_or(&DISK_BYTES_MAX)
+        self.bytes_max.load(Relaxed)
     }
     pub(crate) fn limit(&self, bytes: usize) {
-        self.bytes_max.get_or_init(|| bytes.min(DISK_BYTES_MAX));
+        self.bytes_max.store(bytes.min(DISK_BYTES_MAX), Relaxed);
     }
 }
 

@@ -78,7 +78,7 @@ pub(crate) enum Window {
 
 #[derive(Debug)]
 struct Settings {
-    limit: MemoryLimit,
+    first_limit: MemoryLimit,
     connection_bytes: u64,
     /// So that the largest request is served even if the tree is above the limit.
     buffers_min: u64,
@@ -88,6 +88,9 @@ struct Settings {
 #[derive(Debug, Default)]
 pub(crate) struct MemoryState {
     settings: OnceLock<Settings>,
+    limit_bytes: AtomicU64,
+    /// The most that resident memory allows the tree to need.
+    backstop: AtomicU64,
     live: AtomicU64,
     needed: AtomicU64,
     saved: AtomicU64,
@@ -105,13 +108,31 @@ pub(crate) struct MemoryState {
 impl MemoryState {
     pub fn set_limit(&self, limit: MemoryLimit, has_tls: bool, frame_bytes_max: usize) {
         let connection_bytes = if has_tls { TLS_CONNECTION_BYTES } else { CONNECTION_BYTES };
-        let buffers_min = limit.grace().max(4 * frame_bytes_max as u64);
-        self.settings.get_or_init(|| Settings { limit, connection_bytes, buffers_min });
+        let buffers_min = 4 * frame_bytes_max as u64;
+        self.resize(limit.bytes);
+        self.set_backstop(None);
+        self.settings.get_or_init(|| Settings { first_limit: limit, connection_bytes, buffers_min });
     }
 
     #[inline]
     pub fn limit(&self) -> Option<MemoryLimit> {
-        self.settings.get().map(|settings| settings.limit)
+        let first = self.settings.get()?.first_limit;
+        let bytes = self.limit_bytes.load(Relaxed);
+        Some(MemoryLimit { bytes, source: if bytes == first.bytes { first.source } else { "a resize" } })
+    }
+
+    pub fn resize(&self, limit_bytes: u64) {
+        self.limit_bytes.store(limit_bytes, Relaxed);
+    }
+
+    /// Returns whether it has changed.
+    pub fn set_backstop(&self, tree_bytes: Option<u64>) -> bool {
+        let bytes = tree_bytes.unwrap_or(u64::MAX);
+        self.backstop.swap(bytes, Relaxed) != bytes
+    }
+
+    pub fn backstop(&self) -> u64 {
+        self.backstop.load(Relaxed)
     }
 
     pub fn publish(&self, tree: Memory, watches: u64) {
@@ -182,8 +203,8 @@ impl MemoryState {
 
     fn half_of_rest(&self, taken: u64) -> u64 {
         let taken = taken + self.listings.load(Relaxed);
-        let rest = |of: &Settings| (of.limit.bytes.saturating_sub(BASE_BYTES + taken) / 2).max(of.buffers_min);
-        self.settings.get().map_or(u64::MAX, rest)
+        let Some((settings, limit)) = self.settings.get().zip(self.limit()) else { return u64::MAX };
+        (limit.bytes.saturating_sub(BASE_BYTES + taken) / 2).max(limit.grace()).max(settings.buffers_min)
     }
 
     /// Whether the connections' buffers exceed this fraction of their limit.

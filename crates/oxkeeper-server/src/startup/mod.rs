@@ -3,6 +3,7 @@
 mod components;
 mod error;
 mod instance;
+mod memory;
 mod ports;
 mod restore;
 
@@ -110,6 +111,7 @@ fn start_components<R: CoreReplica + 'static>(
     let core_thread = context.start_core(replica, &client_ports.port, snapshots, peers, audit.as_ref())?;
     context.start_pause_monitor(pause_monitor)?;
     context.start_scrubber()?;
+    memory::start(&context, &features)?;
     let backend = || context.http_backend(&incidents, peers, audit.as_ref());
     let http = http.map(|options| HttpServer::start(options, backend(), restored)).transpose()?;
     context.start_admin(&client_ports.port, info, commands)?;

@@ -48,6 +48,17 @@ impl Zab {
         }
     }
 
+    /// Changes the sizes that [`crate::Features`] gave at the start. It does not turn observer masters on or off.
+    pub fn limit_history(&mut self, bytes: usize, observer_master_bytes: Option<usize>) {
+        self.core.history.limit(bytes);
+
+        let Some(retained_bytes) = self.observer_master_bytes.and(observer_master_bytes) else { return };
+        self.observer_master_bytes = Some(retained_bytes);
+        if self.master.is_some() {
+            self.core.history.retain(retained_bytes.min(RETAINED_BYTES_MAX));
+        }
+    }
+
     pub(super) fn leave_observer_masters(&mut self, now: Millis, out: &mut Vec<Output>) {
         if let Some(master) = self.master.take() {
             master.stop(out);
