@@ -23,7 +23,7 @@ use crate::lease::LeaseRole;
 use crate::lease::long::LongLease;
 use crate::lease_io::{ServerLease, UNLIMITED};
 use crate::output::{CloseReason, Effects, Mode, Outputs, PeerOutput};
-use crate::pipeline::flight::{ClientSync, Flight, MOVE_XID, NO_SPACE, Origin, Proposed};
+use crate::pipeline::flight::{ClientSync, Flight, MOVE_XID, Origin, Proposed};
 use crate::pipeline::prep::{PrepRequest, Prepared};
 use crate::service::Service;
 use crate::session::Speaker;
@@ -365,10 +365,13 @@ impl Ensemble {
             _ => return self.propose_refusal(cx, service, session, xid, ErrorCode::Unimplemented),
         };
         let session_check = sessions.check_forwarded(session, link);
-        if session_check.is_ok() && service.lacks_space_for(cx.tree, op, body) {
-            return self.propose_refusal(cx, service, session, xid, NO_SPACE);
-        }
         let request = PrepRequest { xid, auth, session_check, ..PrepRequest::own(session, op, body) };
+        if session_check.is_ok()
+            && service.is_short()
+            && let Some(code) = service.refusal_of_forwarded(cx, &request)
+        {
+            return self.propose_refusal(cx, service, session, xid, code);
+        }
         self.propose(cx, service, Origin::Learner(link), &request);
     }
 

@@ -50,6 +50,10 @@ pub enum Event {
     Lease(LeaseEvent),
     #[doc(hidden)]
     Read(Box<PipelinedRead>),
+    /// The bytes of transactions up to which small writes continue once the disk is full.
+    DiskReserve(u64),
+    /// What small writes may add to the tree once the memory is full.
+    MemoryReserve(u64),
 }
 
 impl From<Input> for Event {

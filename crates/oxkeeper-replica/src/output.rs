@@ -13,6 +13,7 @@ use oxkeeper_tree::ImageId;
 use oxkeeper_types::persist::Persist;
 use oxkeeper_types::{ConnId, Millis, ServerId, SessionId, Zxid};
 use oxkeeper_zab::{LinkEnd, LinkId, Members, Notice, RoleChange};
+use std::collections::BTreeMap;
 use std::ops::Range;
 
 /// Everything that the replica produces. It only appends and sets; the I/O layer drains the value and reuses it.
@@ -53,6 +54,18 @@ pub struct Signals {
     pub leases: LeaseEffects,
     #[doc(hidden)]
     pub reads: ReadEffects,
+    /// The connections whose retries the I/O layer should pace.
+    #[doc(hidden)]
+    pub denials: BTreeMap<ConnId, Denial>,
+}
+
+/// How a write has failed for lack of memory or disk space.
+#[doc(hidden)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Denial {
+    Refused,
+    /// With a [`Control::Close`].
+    Disconnected,
 }
 
 /// Work for the disk, the sockets and the logs. Released programs build it with struct literals: new fields belong in

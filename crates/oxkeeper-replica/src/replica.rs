@@ -62,7 +62,7 @@ impl Replica {
             writes: Writes::new(options.seed, setup.session_ephemerals_max),
             flight: Flight::new(tree.last_processed()),
             snapshots: Snapshots::new(&options, setup.proportional_snapshots, setup.replayed, setup.snapshot_wanted),
-            space: Space::default(),
+            space: Space::new(),
             is_standalone: ensemble.is_none(),
             reaper: Reaper::new(&options, now.monotonic),
             options,
@@ -173,7 +173,7 @@ impl Replica {
 
     /// Whether this server's clients are refused writes that add data.
     pub fn refuses_growth(&self) -> bool {
-        self.shortage() != Shortage::None
+        self.service.is_short()
     }
 
     /// Why they are.
@@ -213,13 +213,15 @@ impl Replica {
                 }
             }
             (Event::DiskRoom(room), ensemble) => {
-                service.space.set_disk_room(room);
+                service.space.set_disk_room(room, ensemble.is_none());
                 ensemble.iter_mut().for_each(|ensemble| ensemble.review_space(cx, service));
             }
             (Event::MemoryBudget(budget), ensemble) => {
                 service.space.set_memory_budget(budget, cx.tree);
                 ensemble.iter_mut().for_each(|ensemble| ensemble.review_space(cx, service));
             }
+            (Event::DiskReserve(bytes), _) => service.space.set_disk_reserve(bytes),
+            (Event::MemoryReserve(bytes), _) => service.space.set_memory_reserve(bytes),
             (_, None) => {}
             (Event::Start, Some(ensemble)) => ensemble.drive(cx, service, ZabEvent::Start),
             (Event::Admission(event), Some(ensemble)) => ensemble.on_admission_event(cx, service, event),
@@ -249,6 +251,7 @@ impl Replica {
             (Input::Disconnected { conn }, _) => {
                 // Programs written for earlier releases never drain these.
                 cx.signals.leases.connections.remove(&conn);
+                cx.signals.denials.remove(&conn);
                 service.clients.on_disconnected(conn);
             }
             (Input::SnapshotDone { zxid }, _) => service.snapshots.on_done(zxid),
@@ -352,8 +355,12 @@ impl Replica {
             }
             request = next;
         }
-        let (lacks_space, upstream) =
-            (self.service.lacks_space_for(cx.tree, request.op, &request.body), self.upstream());
+
+        let lacks_space =
+            if self.service.is_short() { self.service.lacks_space_for(cx, &request) } else { Some(false) };
+        let Some(lacks_space) = lacks_space else { return };
+
+        let upstream = self.upstream();
         match self.service.clients.on_request(cx, request, lacks_space, upstream) {
             Some(Accepted::Write { request, origin, session_check }) => {
                 let Submitted { session, xid, op, ref body, ref auth, .. } = request;
@@ -373,7 +380,7 @@ impl Replica {
         match &mut self.ensemble {
             Some(ensemble) => ensemble.on_client_sync(cx, &mut self.service, sync),
             None if self.service.flight.is_empty() && !self.service.clients.has_due_reads() => {
-                self.service.clients.respond_to_sync(&sync, cx.tree.last_processed(), cx.out)
+                self.service.respond_to_sync(cx, &sync)
             }
             None => self.service.flight.push_sync(sync, 0),
         }

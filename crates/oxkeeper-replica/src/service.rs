@@ -1,5 +1,7 @@
 //! The components that every server has, standalone or not, and the stages of a write that span several of them.
 
+mod shortage;
+
 use crate::clients::{Clients, Deferred, ReadStep};
 use crate::input::Now;
 use crate::options::Options;
@@ -10,7 +12,7 @@ use crate::pipeline::writes::Writes;
 use crate::reaper::Reaper;
 use crate::reconfigure;
 use crate::snapshots::Snapshots;
-use crate::space::{self, Shortage, Space};
+use crate::space::{Shortage, Space};
 use crate::state::State;
 use crate::step::Step;
 use crate::watch::WatchTable;
@@ -101,7 +103,10 @@ impl Service {
                     self.apply(&mut state.tree, watches, now, proposed, out);
                     work += CHANGE_WORK * self.writes.change_count;
                 }
-                Some(Due::Sync(sync)) => self.clients.respond_to_sync(&sync, state.tree.last_processed(), out),
+                Some(Due::Sync(sync)) => {
+                    let cx = &mut Step { tree: &state.tree, now, out, signals: &mut effects.signals };
+                    self.respond_to_sync(cx, &sync);
+                }
             }
 
             budget = budget.saturating_sub(work + DELIVERY_WORK * (out.deliveries.len() - first_delivery));
@@ -157,9 +162,8 @@ impl Service {
     }
 
     #[inline]
-    pub fn lacks_space_for(&self, tree: &Tree, op: OpCode, body: &[u8]) -> bool {
-        let shortage = self.shortage();
-        shortage != Shortage::None && space::needs_more(shortage, tree, op, body)
+    pub fn is_short(&self) -> bool {
+        self.shortage() != Shortage::None
     }
 }
 

@@ -1,40 +1,58 @@
-//! Full disks and full memory: while a quorum is short of either, writes that need more of it are refused.
+//! Full disks and full memory: while a quorum is short of either, writes that need more of it are rationed.
 //!
 //! Followers report a shortage to the leader, and the leader notifies its learners when it refuses growth. They then
 //! refuse it themselves, because a refusal by the leader is a transaction, and a client that retries in a loop would
 //! use up the reserve with those. A peer without the capability flag counts as having room. A leader that is shorter than
 //! a quorum of its followers continues from its reserve, and hands over to one of them.
 
+mod growth;
+mod rationing;
+mod reserve;
+
 use crate::consensus::Consensus;
 use crate::output::Outputs;
 use crate::step::Step;
-use oxkeeper_proto::client::keeper::{Write, Writes};
-use oxkeeper_proto::client::{MultiOp, SetAclRequest, SetDataRequest};
 use oxkeeper_proto::extension::capability::DISK_SPACE;
-use oxkeeper_proto::jute::Reader;
 use oxkeeper_proto::quorum::{Forwarded, Packet};
 use oxkeeper_tree::Tree;
-use oxkeeper_types::{Millis, OpCode, ServerId, Zxid};
+use oxkeeper_types::{Millis, ServerId, Zxid};
 use oxkeeper_zab::{LearnerReport, LinkId, Zab, ZabReport};
+use rationing::Baseline;
+use reserve::Reserve;
 use std::collections::BTreeMap;
 
 pub use oxkeeper_proto::extension::message::{Shortage, is_space_packet};
+pub(crate) use rationing::Verdict;
 
 /// Members tend to fill together, so an idle leader waits this long for its followers' reports before it hands over.
 const TRANSFER_DELAY: Millis = Millis(500);
 const TRANSFER_RETRY: Millis = Millis(5000);
+/// A member that has handed over, leads again and becomes short again within this time keeps the leadership.
+const TRANSFER_COOLDOWN: Millis = Millis(300_000);
+/// For a member without a memory limit.
+const DEFAULT_MEMORY_RESERVE: u64 = 1 << 20;
 /// For this long, a new leader assumes that a voter that has not joined yet has room.
 const JOIN_GRACE: Millis = Millis(1000);
 
 /// The most memory that a leader's tree may need while it hands over.
 pub const fn memory_ceiling(budget: u64) -> u64 {
-    budget.saturating_add(budget / 16)
+    budget.saturating_add(budget / 32)
 }
 
-#[derive(Debug, Default)]
+/// Members with the same limit differ a little in their watches and connections, which is no reason to hand over.
+const fn handover_threshold(budget: u64) -> u64 {
+    budget.saturating_add(budget / 128)
+}
+
+#[derive(Debug)]
 pub(crate) struct Space {
-    /// Bytes of transactions that the local disk can still take; `None` if that is unknown.
-    disk_room: Option<u64>,
+    /// Bytes of transactions that the local disk can still take; the maximum if that is unknown.
+    disk_room: u64,
+    /// Bytes of transactions since a shortage of disk space began.
+    logged: u64,
+    disk_reserve: Reserve,
+    memory_reserve: Reserve,
+    baseline: Baseline,
     memory_budget: Option<u64>,
     is_memory_full: bool,
     is_above_ceiling: bool,
@@ -43,6 +61,10 @@ pub(crate) struct Space {
     /// What this member refuses: the leader's decision.
     decided: Shortage,
     handover: Option<Handover>,
+    /// When this member last tried to hand over.
+    handed_over_at: Option<Millis>,
+    /// Since when this member itself has been short.
+    short_since: Option<Millis>,
 }
 
 /// The last report in each direction.
@@ -60,8 +82,43 @@ struct Handover {
 }
 
 impl Space {
-    pub fn set_disk_room(&mut self, room: Option<u64>) {
-        self.disk_room = room;
+    pub fn new() -> Space {
+        Space {
+            disk_room: u64::MAX,
+            logged: 0,
+            disk_reserve: Reserve::default(),
+            memory_reserve: Reserve::new(DEFAULT_MEMORY_RESERVE),
+            baseline: Baseline::Unset,
+            memory_budget: None,
+            is_memory_full: false,
+            is_above_ceiling: false,
+            peers: BTreeMap::new(),
+            decided: Shortage::None,
+            handover: None,
+            handed_over_at: None,
+            short_since: None,
+        }
+    }
+
+    /// This begins each batch of inputs, so it also refills the reserves after a shortage.
+    pub fn set_disk_room(&mut self, room: Option<u64>, is_standalone: bool) {
+        self.disk_room = room.unwrap_or(u64::MAX);
+
+        let rations_disk = if is_standalone { self.disk_room == 0 } else { self.decided == Shortage::Disk };
+        if !rations_disk {
+            self.logged = 0;
+        }
+        if !self.is_memory_full && self.decided == Shortage::None {
+            self.baseline = Baseline::Unset;
+        }
+    }
+
+    pub fn set_disk_reserve(&mut self, bytes: u64) {
+        self.disk_reserve.size = bytes;
+    }
+
+    pub fn set_memory_reserve(&mut self, bytes: u64) {
+        self.memory_reserve.size = bytes;
     }
 
     pub fn set_memory_budget(&mut self, budget: Option<u64>, tree: &Tree) {
@@ -90,7 +147,8 @@ impl Space {
     }
 
     pub fn on_logged(&mut self, bytes: usize) {
-        self.disk_room = self.disk_room.map(|room| room.saturating_sub(bytes as u64));
+        self.disk_room = self.disk_room.saturating_sub(bytes as u64);
+        self.logged += bytes as u64;
     }
 
     pub fn on_handshake(&mut self, zab: &Zab, link: LinkId, protocol_version: i32) {
@@ -119,10 +177,12 @@ impl Space {
     pub fn review(&mut self, cx: &mut Step, consensus: &Consensus) -> Option<Vec<ServerId>> {
         self.decided = Shortage::None;
         let (own, handover) = (self.own(), self.handover.take());
+        let short_since = self.short_since.take();
         if own == Shortage::None && self.peers.values().all(|peer| *peer == Peer::default()) {
             return None;
         }
         let (zab, now) = (consensus.zab(), cx.now.monotonic);
+        self.short_since = (own != Shortage::None).then(|| short_since.unwrap_or(now));
         self.peers.retain(|link, _| zab.has_link(*link));
         let Some(leading_since) = consensus.leading_since() else {
             let link = zab.leader_link().filter(|_| consensus.is_synced())?;
@@ -142,6 +202,9 @@ impl Space {
         // A quorum that is merely catching up is no reason to refuse.
         let worst = voters.values().copied().max().unwrap_or(own);
         self.decided = [Shortage::None, Shortage::Memory].into_iter().find(has_quorum).unwrap_or(worst);
+        if self.is_taking_turns(leading_since, now) {
+            self.decided = self.decided.max(own);
+        }
         for learner in &learners {
             self.report(learner.link, self.refusal(false, true), cx.out);
         }
@@ -150,7 +213,9 @@ impl Space {
         let form_quorum = |is_ready: &dyn Fn(&LearnerReport) -> bool| {
             zab.quorum_rules().contains_where(|voter| learners.iter().any(|l| l.server == voter && is_ready(l)))
         };
-        if own <= self.decided || !form_quorum(&|_| true) {
+        let is_barely_full = own == Shortage::Memory
+            && self.memory_budget.is_some_and(|budget| cx.tree.memory().needed() < handover_threshold(budget));
+        if own <= self.decided || is_barely_full || !form_quorum(&|_| true) {
             return None;
         }
         let handover = handover.unwrap_or(Handover { due: now + TRANSFER_DELAY, short_at: Some(zab.last_logged()) });
@@ -158,15 +223,24 @@ impl Space {
         let is_due = now >= handover.due
             || later.is_some_and(|zxid| form_quorum(&|learner| zab.has_acknowledged(learner.link, zxid)));
         self.handover = Some(if is_due { Handover { due: now + TRANSFER_RETRY, short_at: None } } else { handover });
+        if is_due {
+            self.handed_over_at = Some(now);
+        }
         let mut candidates = Vec::from_iter(learners.iter().map(|learner| learner.server));
         candidates.sort_unstable();
         is_due.then_some(candidates)
     }
 
+    /// Whether the leadership has come back because the members fill up in turn, so that handing over again would gain nothing.
+    fn is_taking_turns(&self, leading_since: Millis, now: Millis) -> bool {
+        let has_come_back = self.handed_over_at.is_some_and(|at| at < leading_since && now < at + TRANSFER_COOLDOWN);
+        has_come_back && self.short_since.is_some_and(|since| since >= leading_since)
+    }
+
     #[inline]
     fn own(&self) -> Shortage {
         match (self.disk_room, self.is_memory_full) {
-            (Some(0), _) => Shortage::Disk,
+            (0, _) => Shortage::Disk,
             (_, true) => Shortage::Memory,
             _ => Shortage::None,
         }
@@ -181,31 +255,5 @@ impl Space {
             peer.sent = shortage;
             out.send_packet(link, shortage.encode());
         }
-    }
-}
-
-/// Whether a write needs more of what is short. For the disk any update counts, because it is the log that fills it.
-#[cold]
-pub(crate) fn needs_more(shortage: Shortage, tree: &Tree, op: OpCode, body: &[u8]) -> bool {
-    use OpCode::{Create, Create2, CreateContainer, CreateTtl, Multi, SetAcl, SetData};
-    let is_disk = shortage == Shortage::Disk;
-    let grows = |request: &SetDataRequest| {
-        let length = |data: Option<&[u8]>| data.map_or(0, <[u8]>::len);
-        is_disk || tree.node(&request.path).is_some_and(|node| length(request.data) > length(node.data()))
-    };
-    let part_grows = |part: &Write| match part {
-        Write::Standard(MultiOp::Delete(_) | MultiOp::Check(_)) | Write::CheckNotExists(_) | Write::CheckStat(..) => {
-            false
-        }
-        Write::Standard(MultiOp::SetData(request)) => grows(request),
-        _ => true,
-    };
-    let r = &mut Reader::unbounded(body);
-    match op {
-        Create | Create2 | CreateContainer | CreateTtl => true,
-        SetData => !SetDataRequest::read(r).is_ok_and(|request| !grows(&request)),
-        SetAcl => is_disk || !SetAclRequest::read(r).is_ok_and(|set| set.acl.is_some_and(|acl| tree.shares_acl(&acl))),
-        Multi => !Writes::of_multi(body).is_ok_and(|multi| !multi.parts.iter().any(part_grows)),
-        _ => false,
     }
 }

@@ -8,7 +8,8 @@ use crate::audit::Asked;
 use crate::input::{Now, Submitted};
 use crate::output::{CloseReason, Mode, Outputs};
 use crate::pipeline::flight::{ClientSync, NO_SPACE, Origin, Proposed, is_move_record};
-use crate::pipeline::reply::{send_reply, send_status, send_sync_reply};
+use crate::pipeline::prep::Failure;
+use crate::pipeline::reply::{send_failure, send_reply, send_status, send_sync_reply};
 use crate::session::Speaker;
 use crate::step::Step;
 use oxkeeper_proto::client::SetDataRequest;
@@ -292,6 +293,13 @@ impl Clients {
             send_sync_reply(sync, last_processed, out);
         }
         self.on_responded(sync.request.conn);
+    }
+
+    pub fn respond_with_failure(&mut self, request: &Submitted, failure: Failure, zxid: Zxid, out: &mut Outputs) {
+        if self.admit_response(request.conn, out) {
+            send_failure(request, zxid, failure, out);
+        }
+        self.on_responded(request.conn);
     }
 
     #[inline]

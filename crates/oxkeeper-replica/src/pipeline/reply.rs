@@ -2,6 +2,7 @@
 
 use super::flight::ClientSync;
 use super::keeper;
+use super::prep::Failure;
 use crate::input::Submitted;
 use crate::output::{CloseReason, Outputs};
 use oxkeeper_proto::client::keeper::Writes;
@@ -53,6 +54,24 @@ pub(crate) fn send_sync_reply(ClientSync { request, refused }: &ClientSync, last
 pub(crate) fn send_status(request: &Submitted, zxid: Zxid, code: ErrorCode, out: &mut Outputs) {
     let header = ReplyHeader { xid: request.xid, zxid, error: code.number() };
     out.send(request.conn, true, |b| header.write(&mut Writer::new(b)));
+}
+
+/// Responds to a write that has failed without a transaction.
+pub(crate) fn send_failure(request: &Submitted, zxid: Zxid, failure: Failure, out: &mut Outputs) {
+    let (code, index, count) = match failure {
+        Failure::Request(code) => return send_status(request, zxid, code, out),
+        Failure::Part { code, index, count } => (code, index, count),
+    };
+
+    let mut results = vec![MultiResult::Error(0); index];
+    results.push(MultiResult::Error(code.number()));
+    results.resize(count, MultiResult::Error(ErrorCode::RuntimeInconsistency.number()));
+
+    out.send(request.conn, true, |b| {
+        let mut w = Writer::new(b);
+        ReplyHeader { xid: request.xid, zxid, error: 0 }.write(&mut w);
+        write_multi_results(&results, &mut w);
+    });
 }
 
 /// Encodes the response to a request whose transaction was applied. `refused` is prep's error. A multi carries it in its

@@ -39,6 +39,10 @@ impl Writes {
         &self.prep
     }
 
+    pub fn prep_mut(&mut self) -> &mut Prep {
+        &mut self.prep
+    }
+
     pub fn stats(&self) -> &WriteStats {
         &self.stats
     }

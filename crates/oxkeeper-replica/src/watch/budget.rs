@@ -9,6 +9,8 @@ const WATCH_BYTES: usize = 24;
 const PATH_BYTES: usize = 96;
 /// The string of all paths doubles too, and is copied meanwhile.
 const TEXT_FACTOR: usize = 3;
+/// A connection may hold this many times the memory that is still free.
+const SHARE_FACTOR: u64 = 3;
 
 /// No limit by default.
 #[derive(Clone, Copy, Debug, Default)]
@@ -38,15 +40,16 @@ impl WatchTable {
         self.limits.bytes_max.map_or(u64::MAX, |max| max.saturating_sub(self.memory()))
     }
 
-    /// Whether the connection may watch `path`. It may hold only as much memory as is still free, so that one that leaks
-    /// watches leaves room for the others.
+    /// Whether the connection may watch `path`. One that leaks watches leaves room for the others.
     pub(crate) fn admit(&self, conn: ConnId, path: &str) -> Result<(), ErrorCode> {
         let paths = self.watched_path_count(conn) + 1;
         // Its other paths are assumed to be as long as this one, unless the table has less text.
         let text_bytes = ((paths - 1) * path.len()).min(self.paths.text_bytes()) + path.len();
         let code = match () {
             () if self.limits.paths_max.is_some_and(|max| paths > max) => ErrorCode::QuotaExceeded,
-            () if cost(paths, text_bytes) > self.room() => ErrorCode::NotReadOnly,
+            () if (cost(paths, text_bytes) / SHARE_FACTOR).max(cost(1, path.len())) > self.room() => {
+                ErrorCode::NotReadOnly
+            }
             () => return Ok(()),
         };
         if self.find(conn, path).is_some() { Ok(()) } else { Err(code) }
@@ -74,12 +77,12 @@ mod tests {
     }
 
     #[test]
-    fn each_leaking_connection_takes_half_of_what_is_left() {
+    fn each_leaking_connection_takes_three_quarters_of_what_is_left() {
         let mut table = WatchTable::new();
         table.limits_mut().bytes_max = Some(1 << 20);
         let [(first, code), (second, _)] = [1, 2].map(|conn| fill(&mut table, conn));
-        assert_eq!((code, (first + second / 2) / second), (ErrorCode::NotReadOnly, 2));
-        assert!((74..=75).contains(&((table.memory() * 100) >> 20)), "{}", table.memory());
+        assert_eq!((code, (first + second / 2) / second), (ErrorCode::NotReadOnly, 4));
+        assert!((93..=94).contains(&((table.memory() * 100) >> 20)), "{}", table.memory());
         assert_eq!(table.admit(ConnId(1), "/1/000000"), Ok(()), "it already watches this path");
         assert!(table.admit_restored(10, 100).is_ok() && table.admit_restored(first, 0).is_err());
         [1, 2].into_iter().for_each(|conn| table.close(ConnId(conn)));

@@ -2,15 +2,29 @@
 //! limits while they are being set up.
 
 use hashbrown::HashMap;
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+
+/// Connections from localhost beyond the memory budget, so that the operator's shell and health checks can connect.
+const OPERATOR_CONNECTIONS: usize = 8;
 
 #[derive(Debug, Default)]
 pub struct Admission {
     pub total: usize,
+    /// The total after the last connection for which there was memory.
+    within_budget: usize,
     from: HashMap<IpAddr, usize, foldhash::fast::FixedState>,
 }
 
 impl Admission {
+    pub(super) fn has_room_for(&mut self, address: IpAddr, has_memory: bool) -> bool {
+        if has_memory {
+            self.within_budget = self.total + 1;
+        }
+
+        let is_local = address == Ipv4Addr::LOCALHOST || address == Ipv6Addr::LOCALHOST;
+        has_memory || is_local && self.total < self.within_budget + OPERATOR_CONNECTIONS
+    }
+
     /// Counts a new connection, or returns the limit that refuses it. A limit of 0 means unlimited.
     pub fn enter(&mut self, address: IpAddr, total_max: usize, per_address_max: usize) -> Result<(), String> {
         if total_max > 0 && self.total >= total_max {

@@ -9,7 +9,8 @@ use super::io_thread::Buffers;
 use super::large_read::LargeRead;
 use super::port::ClientPort;
 use crate::shared::connection::handle::{ConnectionHandle, Notice};
-use crate::shared::memory::{Buffered, MemoryState};
+use crate::shared::connection::restriction::Restriction;
+use crate::shared::memory::MemoryState;
 use crate::shared::state::Waiting;
 use crate::util::lock::lock;
 use oxkeeper_machine::sync::Arc;
@@ -25,7 +26,9 @@ const SMALL_IDENTITIES_BYTES: usize = 1 << 10;
 /// A read that has waited for this long evicts stuck clients, and goes ahead of newer reads.
 const OVERDUE_MICROS: u64 = 1_000_000;
 /// A stuck client that holds less is not closed for a waiting read.
-const STUCK_BYTES_MIN: usize = 256 << 10;
+const STUCK_BYTES_MIN: u64 = 256 << 10;
+/// A connection that holds less is closed last, even if it is stuck.
+const NEGLIGIBLE_BYTES: u64 = 8 << 10;
 const EVICTION_INTERVAL_MICROS: u64 = 100_000;
 const RETRY_MICROS: u64 = 5000;
 
@@ -33,6 +36,22 @@ const RETRY_MICROS: u64 = 5000;
 pub(super) struct DelayedRead {
     since: u64,
     retry_at: u64,
+}
+
+struct Holder {
+    link: Arc<ConnectionHandle>,
+    /// The most that closing it frees, which excludes the buffers that the tree still has.
+    bytes: u64,
+}
+
+impl Holder {
+    /// The highest is closed first.
+    fn rank(&self, now: u64) -> (bool, bool, u128) {
+        let buffered = &self.link.buffered;
+        let weight = u128::from(self.bytes) * u128::from(buffered.age(now) + 1);
+
+        (self.bytes >= NEGLIGIBLE_BYTES, buffered.is_stuck(now), weight)
+    }
 }
 
 impl ClientPort {
@@ -53,39 +72,51 @@ impl ClientPort {
         let memory = &self.core.memory;
         if now >= memory.next_eviction.load(Relaxed) {
             memory.next_eviction.store(now + EVICTION_INTERVAL_MICROS, Relaxed);
-            self.evict(memory.buffers_max() / 2, |held| held.bytes() >= STUCK_BYTES_MIN && held.is_stuck(now));
+            self.evict(memory.buffers_max() / 2, |holder| {
+                holder.bytes >= STUCK_BYTES_MIN && holder.link.buffered.is_stuck(now)
+            });
         }
     }
 
+    fn holders(&self) -> Vec<Holder> {
+        let shared = self.core.memory.held.by_connection();
+        let holder = |link: &Arc<ConnectionHandle>| {
+            let bytes = link.buffered.bytes() + shared.get(&link.conn).unwrap_or(&0);
+            (bytes > 0).then(|| Holder { link: link.clone(), bytes: bytes as u64 })
+        };
+
+        lock(&self.links).values().filter_map(holder).collect()
+    }
+
     /// Frees less than it expects if other connections hold the same shared buffers. The next call then continues.
-    fn evict(&self, bytes_max: u64, may_evict: impl Fn(&Buffered) -> bool) -> Vec<Arc<ConnectionHandle>> {
-        let holders = Vec::from_iter(lock(&self.links).values().filter(|link| link.buffered.bytes() > 0).cloned());
-        let (mut evicted, mut others): (Vec<_>, Vec<_>) =
-            holders.into_iter().partition(|link| link.buffered.is_evicted.load(Relaxed));
-        let closing: u64 = evicted.iter().map(|link| link.buffered.bytes() as u64).sum();
+    fn evict(&self, bytes_max: u64, may_evict: impl Fn(&Holder) -> bool) -> Vec<Arc<ConnectionHandle>> {
+        let (evicted, mut others): (Vec<_>, Vec<_>) =
+            self.holders().into_iter().partition(|holder| holder.link.restriction.get() == Restriction::Evicted);
+        let closing: u64 = evicted.iter().map(|holder| holder.bytes).sum();
+        let mut evicted = Vec::from_iter(evicted.into_iter().map(|holder| holder.link));
+
         let mut bytes = self.core.memory.buffers().saturating_sub(closing);
         let now = self.serving.clock.micros();
         if bytes <= bytes_max {
             return evicted;
         }
-        others.retain(|link| may_evict(&link.buffered));
-        others.sort_by_cached_key(|link| Reverse((link.buffered.is_stuck(now), link.buffered.weight(now))));
-        for link in others {
+
+        others.retain(may_evict);
+        others.sort_by_cached_key(|holder| Reverse(holder.rank(now)));
+        for holder in others {
             // Some slack, so that the next request does not repeat this scan.
             if bytes <= bytes_max / 8 * 7 {
                 break;
             }
-            bytes = bytes.saturating_sub(link.buffered.bytes() as u64);
-            link.buffered.is_evicted.store(true, Relaxed);
-            self.discard_outbox(&link);
-            self.io[link.thread].tell(&mut vec![link.conn]);
-            evicted.push(link);
+            bytes = bytes.saturating_sub(holder.bytes);
+            self.restrict(&holder.link, Restriction::Evicted);
+            evicted.push(holder.link);
         }
         evicted
     }
 
     /// Nothing is added afterwards.
-    fn discard_outbox(&self, link: &ConnectionHandle) {
+    pub(super) fn discard_outbox(&self, link: &ConnectionHandle) {
         link.outbox.put(|waiting| {
             (waiting.bytes, waiting.overflowed) = (Vec::new(), true);
             link.buffered.set_outbox(&self.core.memory, 0, || 0);
@@ -175,15 +206,15 @@ impl Connection {
             });
         }
         let read_bytes = if let LargeRead::Running(running) = &self.large_read { running.bytes() } else { 0 };
-        let unsent = self.sender.count_memory(&memory.held);
+        let unsent = self.sender.count_memory(&memory.held, self.link.conn);
         let has_grown = buffered.set_own(memory, input_bytes + unsent.private + read_bytes + self.identity_bytes, now);
-        buffered.set_shared(unsent.shared) || has_grown
+        has_grown || unsent.newly_shared > 0
     }
 
     pub(super) fn release_buffers(&mut self, port: &ClientPort) {
         self.sender.forget_unsent();
         port.discard_outbox(&self.link);
         self.link.buffered.set_own(&port.core.memory, 0, || 0);
-        port.core.memory.connections.fetch_sub(1, Relaxed);
+        port.core.memory.connections.fetch_sub(self.charge, Relaxed);
     }
 }

@@ -22,6 +22,7 @@ use crate::shared::connection::handle::{ConnectionHandle, Notice};
 use crate::shared::connection::order::InCore;
 use crate::shared::connection::sender::Sender;
 use crate::shared::core_queue::CoreEvent;
+use crate::shared::memory::{CONNECTION_BYTES, TLS_CONNECTION_BYTES};
 use crate::shared::server_state::NotServing;
 use crate::shared::state::Drained;
 use crate::util::lock::lock;
@@ -34,6 +35,7 @@ use oxkeeper_types::limits::OUTBOX_BYTES_HIGH;
 use oxkeeper_types::{ConnId, Millis, SessionId};
 use std::io::{self, ErrorKind, Read};
 use std::net::SocketAddr;
+use std::ops::ControlFlow;
 
 /// The maximum number of reads that discard input when a connection closes.
 const FINAL_READS_MAX: usize = 16;
@@ -93,6 +95,10 @@ pub struct Connection {
     pub(super) identity_bytes: usize,
     pub(super) pacing: Pacing,
     pub(super) delayed_read: Option<DelayedRead>,
+    /// When its pause or its delayed close ends, in microseconds.
+    pub(super) restricted_until: Option<u64>,
+    /// What it counts against the memory budget while idle.
+    pub(super) charge: u64,
 }
 
 impl Connection {
@@ -108,12 +114,13 @@ impl Connection {
         registry.register(&socket, token)?;
         let now = port.serving.clock.now();
         let is_settled = socket.protection() != Protection::Unsettled;
+        let charge = if socket.protection() == Protection::None { CONNECTION_BYTES } else { TLS_CONNECTION_BYTES };
         let local_port = port.options.secure_client_address.and_then(|_| Some(socket.local_addr().ok()?.port()));
         let link = Arc::new(ConnectionHandle { local_port, ..ConnectionHandle::new(id, thread, peer, now.wall) });
         let sender = Sender::new(socket);
         *lock(&link.buffered.socket) = Arc::downgrade(&sender.socket);
         lock(&port.links).insert(id, link.clone());
-        port.core.memory.connections.fetch_add(1, Relaxed);
+        port.core.memory.connections.fetch_add(charge, Relaxed);
         Ok(Connection {
             link,
             sender,
@@ -142,6 +149,8 @@ impl Connection {
             identity_bytes: 0,
             pacing: Pacing::default(),
             delayed_read: None,
+            restricted_until: None,
+            charge,
         })
     }
 
@@ -214,12 +223,12 @@ impl Connection {
     }
 
     fn process(&mut self, port: &ClientPort, scratch: &mut Buffers) -> Turn {
-        if self.link.buffered.is_evicted.load(Relaxed) {
-            self.drops_backlog = true;
-            let reason =
-                "memory is short, and its unread responses or unfinished requests take the most (memoryLimitInMb)";
-            self.finish(port, End::Because(reason.into()));
-            return Turn::Closed;
+        let mut may_take_input = true;
+        if self.link.restriction.is_set() {
+            match self.enforce_restriction(port, scratch) {
+                ControlFlow::Break(turn) => return turn,
+                ControlFlow::Continue(is_allowed) => may_take_input = is_allowed,
+            }
         }
         if port.core.incidents.limits.generation() != 0
             && self.protocol.phase() == Phase::Established
@@ -248,7 +257,7 @@ impl Connection {
             });
         }
         // Responses are collected even for a client that does not read, so that its requests leave the server's window.
-        let takes_input = !self.has_too_much_output(port);
+        let takes_input = may_take_input && !self.has_too_much_output(port);
         if !takes_input && self.sender.order.outstanding() == 0 && !self.link.outbox.is_urgent() {
             return Turn::Open;
         }
@@ -295,7 +304,7 @@ impl Connection {
     }
 
     fn is_over(&self) -> bool {
-        self.is_closing() && (self.sender.waiting() == 0 || self.drops_backlog)
+        self.is_closing() && (self.sender.waiting() == 0 || self.drops_backlog) && !self.link.restriction.closes()
     }
 
     /// Whether the client must learn at once that this connection no longer keeps its session: it believes otherwise for as
@@ -326,7 +335,7 @@ impl Connection {
     }
 
     /// Stops processing requests and logs the reason. Remaining output is still sent, unless `drops_backlog` is set.
-    fn finish(&mut self, port: &ClientPort, end: End) {
+    pub(super) fn finish(&mut self, port: &ClientPort, end: End) {
         if self.is_closing() {
             return;
         }
@@ -462,7 +471,11 @@ impl Connection {
             }
             // A port probe: closed without sending anything.
             Protection::None if matches!(read, Ok(0)) => {}
-            Protection::None => super::accounting::count_plaintext(metrics, self.link.peer.ip()),
+            Protection::None => {
+                super::accounting::count_plaintext(metrics, self.link.peer.ip());
+                port.core.memory.connections.fetch_sub(self.charge - CONNECTION_BYTES, Relaxed);
+                self.charge = CONNECTION_BYTES;
+            }
             Protection::Tls { subject } => {
                 if let Some(subject) = subject {
                     self.protocol.certify(&port.serving.options.auth, &subject);

@@ -5,7 +5,8 @@
 
 use super::connection::{Connection, Turn};
 use super::port::ClientPort;
-use super::requests::{End, check_restored, is_held};
+use super::requests::{End, is_held};
+use super::restriction::is_watch_denied;
 use crate::shared::server_state::LockedWatches;
 use crate::shared::views::ViewGuard;
 use crate::util::lock::lock;
@@ -124,8 +125,8 @@ impl Connection {
                 unreachable!("an established connection's notice closes it")
             }
             Slice::More => (queue.is_running, self.large_read) = (true, LargeRead::Running(running)),
+            Slice::Done(done, _) if is_watch_denied(done) => return Err(self.deny_watch(port)),
             Slice::Done(done, chunks) => {
-                check_restored(running.read.request().op, done)?;
                 let mut bytes = 0;
                 for (chunk, splices) in chunks.into_iter().zip(running.read.take_splices()) {
                     bytes += chunk.len() + splices.bytes();

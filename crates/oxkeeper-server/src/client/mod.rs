@@ -18,6 +18,7 @@ pub mod port;
 mod protocol;
 mod query;
 mod requests;
+mod restriction;
 pub(crate) mod sasl;
 pub mod sender;
 pub mod throttle;
@@ -27,6 +28,7 @@ mod waiting_writes;
 pub use descriptor_budget::connections_under_limit;
 pub(crate) use protocol::Identity;
 pub(crate) use requests::log_refused_read;
+pub(crate) use restriction::is_watch_denied;
 
 #[doc(hidden)]
 pub use crate::shared::connection::order;

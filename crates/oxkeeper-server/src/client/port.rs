@@ -167,7 +167,7 @@ impl ClientPort {
     pub(super) fn admit(&self, client: IpAddr) -> Result<(), String> {
         let mut admission = lock(&self.admission);
         self.descriptors.check(admission.total)?;
-        if !self.core.memory.admits_connection() {
+        if !admission.has_room_for(client, self.core.memory.admits_connection()) {
             return Err(format!("there is no memory for more than {} (memoryLimitInMb)", admission.total));
         }
         admission.enter(client, self.options.connections_max, self.options.connections_per_address_max)

@@ -6,6 +6,7 @@ use super::io_thread::{Buffers, SUBMITTED_BYTES_MAX};
 use super::large_read::LargeRead;
 use super::port::{ClientPort, Command};
 use super::protocol::{Action, Message, ProtocolError, Request, write_status};
+use super::restriction::is_watch_denied;
 use crate::observability::metrics::bump;
 use crate::shared::connection::order::{Class, InCore};
 use crate::shared::core_queue::CoreEvent;
@@ -60,15 +61,6 @@ fn is_window_full(port: &ClientPort) -> bool {
     let memory = &port.core.memory;
     memory.window() == Window::Full
         || memory.in_flight.load(Relaxed) > IN_FLIGHT_BYTES_MAX && port.serving.role() != Mode::Standalone
-}
-
-/// Clients ignore the error of a setWatches, and would wait for events that never come.
-#[inline]
-pub(super) fn check_restored(op: OpCode, done: ReadDone) -> Result<(), End> {
-    if done.error == ErrorCode::NotReadOnly && matches!(op, OpCode::SetWatches | OpCode::SetWatches2) {
-        return Err(End::Because("there is no memory for its watches (memoryLimitInMb)".into()));
-    }
-    Ok(())
 }
 
 /// Logs a read that failed through the client's fault, if the error code does not explain it.
@@ -386,7 +378,10 @@ impl Connection {
             return Ok(has_begun);
         };
         self.delayed_read = None;
-        check_restored(op, done).inspect_err(|_| out.truncate(start))?;
+        if is_watch_denied(done) {
+            out.truncate(start);
+            return Err(self.deny_watch(port));
+        }
         self.work += work;
         reading.tally.read(op, xid, body);
         reading.tally.sample(&mut scratch.sampler, request, response_bytes, work);

@@ -71,11 +71,12 @@ impl Budgets {
             Shortage::None => "no longer refusing creates and updates",
             Shortage::Memory => {
                 "refusing creates and larger values with NotReadOnly (-119), because the memory budget is used up on the \
-                 leader or too many members. Reads, deletes, other updates and sessions continue"
+                 leader or too many members. Reads, deletes, other updates and sessions continue, and small writes \
+                 use a reserve"
             }
             _ => {
                 "refusing creates and updates with NotReadOnly (-119), because the disk is full on too many members. Reads, \
-                 deletes and sessions continue"
+                 deletes and sessions continue, and small writes use a reserve"
             }
         };
         if shortage == Shortage::None {

@@ -219,6 +219,10 @@ impl<R: CoreReplica + 'static> EventLoop<R> {
         budgets.warn_if_low(memory, &share.queue.incidents.journal);
         if let Some(budget) = budgets.take_change(memory) {
             replica.handle(state, now, Event::MemoryBudget(Some(budget)), effects);
+            replica.handle(state, now, Event::MemoryReserve(memory.write_reserve()), effects);
+        }
+        if let Some(bytes) = share.queue.space.take_write_reserve() {
+            replica.handle(state, now, Event::DiskReserve(bytes), effects);
         }
         replica.handle(state, now, Event::DiskRoom(share.queue.space.room()), effects);
     }
@@ -350,6 +354,9 @@ impl<R: CoreReplica + 'static> EventLoop<R> {
 
     fn deliver(&mut self, began: u64) {
         let EventLoop { effects: Effects { io: out, signals, .. }, links, dirty, share, outboxes, .. } = self;
+        if !signals.denials.is_empty() {
+            outboxes.restrict(links, &mut signals.denials);
+        }
         outboxes.deliver(links, out, &mut signals.reads.served, began, dirty);
         if let Some(accepts_writes) = signals.keeper_writes.take() {
             share.port.on_new_leader(accepts_writes);

@@ -5,9 +5,11 @@
 
 use super::probe::Connections;
 use super::read_metrics::ReadMetrics;
+use crate::client::is_watch_denied;
 use crate::client::port::ClientPort;
 use crate::observability::metrics::bump;
 use crate::shared::connection::handle::{ConnectionHandle, Notice};
+use crate::shared::connection::restriction::Restriction;
 use crate::shared::server_state::LockedWatches;
 use crate::shared::state::{ReadResponses, Waiting};
 use crate::shared::views::ViewGuard;
@@ -16,6 +18,7 @@ use oxkeeper_machine::sync::atomic::Ordering::Relaxed;
 use oxkeeper_proto::splice::Splices;
 use oxkeeper_replica::namespaces::Namespaces;
 use oxkeeper_replica::output::Delivery;
+use oxkeeper_replica::output::Denial;
 use oxkeeper_replica::read::Slice;
 use oxkeeper_replica::read::pipelined::{Response, ServedRead};
 use oxkeeper_replica::{CloseReason, Outputs};
@@ -61,9 +64,9 @@ struct Backlog {
 }
 
 impl Backlog {
-    /// An evicted connection gets no more output: its next slice discards the backlog.
+    /// A connection that a shortage closes gets no more output: its next slice discards the backlog.
     fn push(&mut self, port: &ClientPort, output: Output) {
-        if !self.link.buffered.is_evicted.load(Relaxed) {
+        if !self.link.restriction.closes() {
             self.set_bytes(port, self.bytes + output.bytes());
             self.outputs.push_back(output);
         }
@@ -135,7 +138,9 @@ impl Outboxes {
         let conn = served.read.submitted.conn;
         let Some(link) = links.get(&conn) else { return };
 
-        if let Response::Sliced { view, .. } = served.response {
+        if matches!(served.response, Response::Complete { done, .. } if is_watch_denied(done)) {
+            self.port.restrict(link, Restriction::WatchDenied);
+        } else if let Response::Sliced { view, .. } = served.response {
             let backlog = self.backlogs.entry(conn).or_insert_with(|| {
                 self.turns.push_back(conn);
                 let since = self.port.serving.clock.micros();
@@ -151,6 +156,19 @@ impl Outboxes {
         }
     }
 
+    /// Call this before [`Outboxes::deliver`], so that the restriction is in force when a client retries.
+    #[cold]
+    pub fn restrict(&self, links: &Connections, denials: &mut BTreeMap<ConnId, Denial>) {
+        for (conn, denial) in std::mem::take(denials) {
+            let Some(link) = links.get(&conn) else { continue };
+            let restriction = match denial {
+                Denial::Refused => Restriction::Paused,
+                Denial::Disconnected => Restriction::WriteDenied,
+            };
+            self.port.restrict(link, restriction);
+        }
+    }
+
     pub fn has_sliced_reads(&self) -> bool {
         !self.turns.is_empty()
     }
@@ -159,7 +177,7 @@ impl Outboxes {
     pub fn run_slice(&mut self, links: &mut Connections, namespaces: &mut Namespaces, dirty: &mut Dirty) {
         let Some(conn) = self.turns.pop_front() else { return };
         let mut backlog = self.backlogs.remove(&conn).expect("each turn has a backlog");
-        let Some(link) = links.get(&conn).filter(|link| !link.buffered.is_evicted.load(Relaxed)) else {
+        let Some(link) = links.get(&conn).filter(|link| !link.restriction.closes()) else {
             links.remove(&conn);
             return backlog.set_bytes(&self.port, 0);
         };
@@ -176,6 +194,10 @@ impl Outboxes {
 
         match slice {
             Slice::More => {}
+            Slice::Done(done, _) if is_watch_denied(done) => {
+                self.port.restrict(link, Restriction::WatchDenied);
+                return backlog.set_bytes(&self.port, 0);
+            }
             Slice::Done(done, chunks) => {
                 let mut frame = Vec::with_capacity(chunks.iter().map(Vec::len).sum());
                 let mut splices = Splices::default();

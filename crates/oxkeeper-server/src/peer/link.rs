@@ -614,7 +614,7 @@ mod tests {
     fn writers_wait_before_memory_is_short_but_not_for_a_snapshot() {
         let now = Instant::now();
         let memory = MemoryState::default();
-        memory.set_limit(MemoryLimit { bytes: 64 << 20, source: "the test" }, false, 1 << 20);
+        memory.set_limit(MemoryLimit { bytes: 64 << 20, source: "the test" }, 1 << 20);
         let mut queue = Queue { is_follower: true, waiting: 16 << 20, progress_at: Some(now), ..Queue::default() };
         assert_eq!(queue.needed_pause(&memory, now), WritePause::Large);
         assert!(!queue.lacks_memory(&memory));

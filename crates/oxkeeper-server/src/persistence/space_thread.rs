@@ -94,6 +94,12 @@ impl Volume {
         if self.can_create { self.available.saturating_sub(self.set_aside + self.margin) } else { 0 }
     }
 
+    /// What small writes may take of a full disk. Half of the reserve remains for deletes and session changes.
+    fn write_reserve(&self) -> u64 {
+        let half = self.space.reserve() / 2;
+        self.available.saturating_sub(half).min(half)
+    }
+
     fn is_low(&self) -> bool {
         self.room() < LOW_MARGINS * self.margin + (self.set_aside - self.space.reserve())
     }
@@ -206,6 +212,7 @@ impl Monitor {
             let used = self.reserves.disk.used_bytes(&dirs.logs);
             self.roll = (used.map_or(log.space, |used| log.space.for_data(used)).margin(), written);
         }
+        state.set_write_reserve(log.write_reserve());
         state.publish(written, room, log.margin / 8, self.roll.0.min(log.space.margin()));
 
         // After publishing, so that the state is in effect when the log announces it.

@@ -6,6 +6,7 @@ use crate::util::lock::lock;
 use oxkeeper_machine::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use oxkeeper_machine::sync::{Arc, Mutex};
 use oxkeeper_proto::splice::SharedBytes;
+use oxkeeper_types::ConnId;
 use std::collections::BTreeMap;
 
 /// How many buffers [`HeldBuffers::on_tree_changed`] visits per call, on average.
@@ -20,6 +21,8 @@ pub(crate) struct HeldBuffers {
 #[derive(Debug, Default)]
 struct Table {
     by_address: BTreeMap<usize, Held>,
+    /// The number of holds for each connection and address.
+    by_holder: BTreeMap<(ConnId, usize), usize>,
     unused_visits: usize,
 }
 
@@ -35,6 +38,7 @@ struct Held {
 #[derive(Debug)]
 pub(crate) struct Hold {
     address: usize,
+    conn: ConnId,
     all: Arc<HeldBuffers>,
 }
 
@@ -54,7 +58,18 @@ impl HeldBuffers {
         buffers.filter(|buffer| !table.by_address.contains_key(&address(buffer))).map(|buffer| buffer.capacity()).sum()
     }
 
-    pub fn hold(self: &Arc<Self>, buffer: &SharedBytes) -> Hold {
+    /// The counted bytes that each connection holds, alone or with others.
+    pub fn by_connection(&self) -> BTreeMap<ConnId, usize> {
+        let table = lock(&self.table);
+        let mut bytes = BTreeMap::new();
+
+        for (conn, address) in table.by_holder.keys() {
+            *bytes.entry(*conn).or_default() += table.by_address[address].counted;
+        }
+        bytes
+    }
+
+    pub fn hold(self: &Arc<Self>, buffer: &SharedBytes, conn: ConnId) -> Hold {
         let address = address(buffer);
         let mut table = lock(&self.table);
         let held =
@@ -62,8 +77,9 @@ impl HeldBuffers {
 
         held.holds += 1;
         self.recount(held);
+        *table.by_holder.entry((conn, address)).or_default() += 1;
 
-        Hold { address, all: self.clone() }
+        Hold { address, conn, all: self.clone() }
     }
 
     /// Finds the buffers that the tree has dropped. Returns whether the count has grown.
@@ -102,6 +118,13 @@ impl Drop for Hold {
             self.all.bytes.fetch_sub(held.counted, Relaxed);
             table.by_address.remove(&self.address);
         }
+
+        let holder = (self.conn, self.address);
+        let holds = table.by_holder.get_mut(&holder).expect("each hold is counted");
+        *holds -= 1;
+        if *holds == 0 {
+            table.by_holder.remove(&holder);
+        }
     }
 }
 
@@ -115,16 +138,18 @@ mod tests {
         let in_tree = SharedBytes::new(vec![0; 100]);
         let other = SharedBytes::new(vec![0; 7]);
 
-        let first = (in_tree.clone(), all.hold(&in_tree));
-        let second = (in_tree.clone(), all.hold(&in_tree));
+        let first = (in_tree.clone(), all.hold(&in_tree, ConnId(1)));
+        let second = (in_tree.clone(), all.hold(&in_tree, ConnId(2)));
         assert!(!all.on_tree_changed());
         assert_eq!((all.bytes(), all.cost([&in_tree, &other].into_iter())), (0, 7));
+        assert_eq!(all.by_connection(), [(ConnId(1), 0), (ConnId(2), 0)].into());
 
         drop(in_tree);
         assert!(all.on_tree_changed());
         assert_eq!(all.bytes(), 100);
 
         drop(first);
+        assert_eq!(all.by_connection(), [(ConnId(2), 100)].into());
         assert_eq!(all.bytes(), 100);
 
         drop(second);

@@ -12,8 +12,8 @@ use std::time::Duration;
 /// The program, its stacks and its fixed buffers.
 const BASE_BYTES: u64 = 8 << 20;
 /// An idle connection, with its socket in the kernel.
-const CONNECTION_BYTES: u64 = 4 << 10;
-const TLS_CONNECTION_BYTES: u64 = 32 << 10;
+pub(crate) const CONNECTION_BYTES: u64 = 4 << 10;
+pub(crate) const TLS_CONNECTION_BYTES: u64 = 32 << 10;
 /// A client that neither reads nor completes its request for this long is stuck.
 const STUCK_MICROS: u64 = 2_000_000;
 
@@ -37,15 +37,10 @@ impl MemoryLimit {
         self.budget() / 5 * 4
     }
 
-    /// What watches may take beyond the budget, so that a full server still serves locks and caches, and takes over the clients of
-    /// a failed member. It overlaps the room for a second tree, which a server needs in full only while it has no clients.
-    fn watch_grace(&self) -> u64 {
-        self.bytes / 8
-    }
-
-    /// Connections may take twice this beyond the budget.
-    fn grace(&self) -> u64 {
-        self.bytes / 32
+    /// What watches and connections together may take beyond the budget, so that a full server still serves locks and caches, and
+    /// takes over the clients of a failed member.
+    fn client_reserve(&self) -> u64 {
+        self.bytes / 64 * 3
     }
 
     /// For the writes that this server's clients have in flight. Each is held several times, and by every member.
@@ -79,7 +74,6 @@ pub(crate) enum Window {
 #[derive(Debug)]
 struct Settings {
     limit: MemoryLimit,
-    connection_bytes: u64,
     /// So that the largest request is served even if the tree is above the limit.
     buffers_min: u64,
 }
@@ -93,7 +87,8 @@ pub(crate) struct MemoryState {
     saved: AtomicU64,
     listings: AtomicU64,
     watches: AtomicU64,
-    pub connections: AtomicUsize,
+    /// The sum of the connections' charges.
+    pub connections: AtomicU64,
     /// The sum of all [`Buffered`], without shared buffers.
     buffers: AtomicUsize,
     pub held: Arc<HeldBuffers>,
@@ -103,10 +98,9 @@ pub(crate) struct MemoryState {
 }
 
 impl MemoryState {
-    pub fn set_limit(&self, limit: MemoryLimit, has_tls: bool, frame_bytes_max: usize) {
-        let connection_bytes = if has_tls { TLS_CONNECTION_BYTES } else { CONNECTION_BYTES };
-        let buffers_min = limit.grace().max(4 * frame_bytes_max as u64);
-        self.settings.get_or_init(|| Settings { limit, connection_bytes, buffers_min });
+    pub fn set_limit(&self, limit: MemoryLimit, frame_bytes_max: usize) {
+        let buffers_min = (limit.bytes / 32).max(4 * frame_bytes_max as u64);
+        self.settings.get_or_init(|| Settings { limit, buffers_min });
     }
 
     #[inline]
@@ -123,8 +117,7 @@ impl MemoryState {
     }
 
     fn connection_bytes(&self) -> u64 {
-        let each = self.settings.get().map_or(CONNECTION_BYTES, |settings| settings.connection_bytes);
-        self.connections.load(Relaxed) as u64 * each
+        self.connections.load(Relaxed)
     }
 
     /// What counts against [`MemoryLimit::budget`], by use.
@@ -146,10 +139,20 @@ impl MemoryState {
         Some(self.limit()?.budget().saturating_sub(self.watches.load(Relaxed) + self.connection_bytes()))
     }
 
-    /// What the others leave to the watches. A tree that has outgrown the budget does not take their grace.
+    /// What small writes may add to a full tree.
+    pub fn write_reserve(&self) -> u64 {
+        self.limit().map_or(0, |limit| limit.bytes / 64)
+    }
+
+    /// For watches and connections. A tree that has outgrown the budget does not take their reserve.
+    fn clients_max(&self, limit: MemoryLimit) -> u64 {
+        limit.budget().saturating_sub(self.needed.load(Relaxed)) + limit.client_reserve()
+    }
+
+    /// Watches and connections each leave the other at least a sixth of their reserve.
     pub fn watches_max(&self) -> Option<u64> {
         let limit = self.limit()?;
-        Some(limit.budget().saturating_sub(self.needed.load(Relaxed) + self.connection_bytes()) + limit.watch_grace())
+        Some(self.clients_max(limit).saturating_sub(self.connection_bytes().max(limit.client_reserve() / 6)))
     }
 
     /// For the tree's encoded listings.
@@ -159,9 +162,8 @@ impl MemoryState {
 
     pub fn admits_connection(&self) -> bool {
         self.limit().is_none_or(|limit| {
-            let left = limit.budget().saturating_sub(self.needed.load(Relaxed));
-            // Watches beyond the budget are in their own grace.
-            self.connection_bytes() < left.saturating_sub(self.watches.load(Relaxed)) + 2 * limit.grace()
+            let watches = self.watches.load(Relaxed).max(limit.client_reserve() / 6);
+            self.connection_bytes() + watches < self.clients_max(limit)
         })
     }
 
@@ -211,21 +213,18 @@ pub(crate) struct Buffered {
     outbox: AtomicUsize,
     /// Output that the core withholds until a sliced read is complete.
     backlog: AtomicUsize,
-    /// The full size of the shared buffers in its unsent output, which [`HeldBuffers`] counts.
-    shared: AtomicUsize,
     /// Since when it has held any, in microseconds.
     since: AtomicU64,
     /// When the client last made progress, in microseconds. The maximum while it waits for the server.
     pub progress_at: AtomicU64,
     pub has_unsent: AtomicBool,
     pub socket: Mutex<Weak<TcpStream>>,
-    pub is_evicted: AtomicBool,
 }
 
 impl Buffered {
-    /// The most that closing the connection frees.
+    /// Without shared buffers, which [`HeldBuffers`] counts.
     pub fn bytes(&self) -> usize {
-        self.own.load(Relaxed) + self.outbox.load(Relaxed) + self.backlog.load(Relaxed) + self.shared.load(Relaxed)
+        self.own.load(Relaxed) + self.outbox.load(Relaxed) + self.backlog.load(Relaxed)
     }
 
     pub fn is_stuck(&self, now: u64) -> bool {
@@ -239,12 +238,8 @@ impl Buffered {
         !socket.is_some_and(|socket| socket.is_draining(Duration::from_micros(STUCK_MICROS)))
     }
 
-    /// Large buffers that have been held for long go first.
-    pub fn weight(&self, now: u64) -> u128 {
-        self.bytes() as u128 * u128::from(self.age(now) + 1)
-    }
-
-    fn age(&self, now: u64) -> u64 {
+    /// For how long it has held any, in microseconds.
+    pub fn age(&self, now: u64) -> u64 {
         now.saturating_sub(self.since.load(Relaxed))
     }
 
@@ -256,14 +251,6 @@ impl Buffered {
     #[inline]
     pub fn set_own(&self, memory: &MemoryState, bytes: usize, now: impl FnOnce() -> u64) -> bool {
         self.set(&self.own, memory, bytes, now)
-    }
-
-    /// Call this after [`Buffered::set_own`], which starts the age.
-    #[inline]
-    pub fn set_shared(&self, bytes: usize) -> bool {
-        let before = self.shared.load(Relaxed);
-        self.shared.store(bytes, Relaxed);
-        bytes > before
     }
 
     pub fn set_backlog(&self, memory: &MemoryState, bytes: usize, now: impl FnOnce() -> u64) -> bool {

@@ -18,6 +18,9 @@ pub(crate) struct SpaceState {
     measure_at: AtomicU64,
     /// The size at which to roll the log, once the disk has been measured.
     roll_bytes: AtomicU64,
+    /// For small writes once the disk is full.
+    write_reserve: AtomicU64,
+    has_new_write_reserve: AtomicBool,
     /// Writes that wait for space.
     stalled: AtomicUsize,
     installing: AtomicUsize,
@@ -79,6 +82,19 @@ impl SpaceState {
         self.limit.store(if room == 0 { 0 } else { written.saturating_add(room) }, Relaxed);
         self.measure_at.store(written + step, Relaxed);
         self.is_measured.store(true, Release);
+    }
+
+    pub fn set_write_reserve(&self, bytes: u64) {
+        if self.write_reserve.swap(bytes, Relaxed) != bytes {
+            self.has_new_write_reserve.store(true, Release);
+        }
+    }
+
+    /// The reserve for small writes, if it has changed.
+    #[inline]
+    pub fn take_write_reserve(&self) -> Option<u64> {
+        let is_new = self.has_new_write_reserve.load(Relaxed) && self.has_new_write_reserve.swap(false, Acquire);
+        is_new.then(|| self.write_reserve.load(Relaxed))
     }
 
     pub fn roll_bytes(&self) -> u64 {

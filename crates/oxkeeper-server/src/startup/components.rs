@@ -99,7 +99,7 @@ impl Context {
         let Some(limit) = features.memory else { return };
         let (mib, budget) = (limit.bytes >> 20, limit.budget() >> 20);
         tracing::info!("the memory limit is {mib} MiB, set by {}; the budget for data is {budget} MiB", limit.source);
-        self.core.memory.set_limit(limit, clients.tls.is_some(), clients.frame_bytes_max);
+        self.core.memory.set_limit(limit, clients.frame_bytes_max);
         self.server.history.backlog.limit(limit.backlog());
     }
 

@@ -19,6 +19,7 @@
 //!   same name.
 
 mod create;
+mod dry_run;
 mod multi;
 mod null_path;
 mod overlay;
@@ -26,6 +27,8 @@ mod quota;
 mod session;
 mod size;
 mod update;
+
+pub(crate) use dry_run::Failure;
 
 use crate::auth::AclMemo;
 use crate::options::Options;
@@ -190,6 +193,7 @@ impl Prep {
             || crate::auth::allowed(options, self.overlay.acl(&lookup).map(|acl| &**acl), Perms::WRITE, auth)
     }
 
+    #[inline(always)]
     fn transaction(&mut self, cx: &Context<'_>) -> Result<(Txn, Option<ErrorCode>), ErrorCode> {
         if let Some(code) = null_path::refusal(cx) {
             return Err(code);

@@ -7,6 +7,7 @@ use oxkeeper_proto::jute::{DecodeError, Reader, read_acl_list};
 use oxkeeper_types::{ErrorCode, OpCode};
 
 /// The error for a request with a null path. `None` if the path is not null or the operation has no path.
+#[inline(always)]
 pub(super) fn refusal(cx: &Context<'_>) -> Option<ErrorCode> {
     let mut r = Reader::unbounded(cx.request.body);
     let has_path = !matches!(

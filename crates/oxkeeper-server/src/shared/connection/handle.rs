@@ -1,5 +1,6 @@
 //! A client connection as other threads see it: its outbox, its sender while lent out, and statistics for `cons`.
 
+use super::restriction::AtomicRestriction;
 use super::sender::Sender;
 use crate::observability::traffic::Client;
 use crate::shared::memory::Buffered;
@@ -36,6 +37,7 @@ pub struct ConnectionHandle {
     /// `None` before the handshake, and with `incidentCommands=false`.
     pub(crate) client: Mutex<Option<Arc<Client>>>,
     pub(crate) buffered: Buffered,
+    pub(crate) restriction: AtomicRestriction,
     /// The end of its own session lease, on the monotonic clock.
     pub(crate) lease_end: AtomicI64,
     pub outbox: Outbox<Notice>,
@@ -53,6 +55,7 @@ impl ConnectionHandle {
             local_port: None,
             client: Mutex::default(),
             buffered: Buffered::default(),
+            restriction: AtomicRestriction::default(),
             lease_end: AtomicI64::new(UNLIMITED.0),
             outbox: Outbox::default(),
             sender: Lent::default(),

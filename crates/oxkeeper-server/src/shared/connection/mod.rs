@@ -2,5 +2,6 @@
 
 pub mod handle;
 pub mod order;
+pub(crate) mod restriction;
 pub mod sender;
 mod unsent;

@@ -8,6 +8,7 @@ use crate::shared::held_buffers::HeldBuffers;
 use oxkeeper_machine::net::TcpStream;
 use oxkeeper_machine::sync::Arc;
 use oxkeeper_proto::splice::Splices;
+use oxkeeper_types::ConnId;
 use std::io::{self, ErrorKind, Write};
 
 /// Bounds the time of one send, because the kernel copies as much as fits in the socket's buffer.
@@ -60,8 +61,8 @@ impl Sender {
     }
     /// Enters the unsent shared buffers in `held`, and measures all unsent output.
     #[inline]
-    pub(crate) fn count_memory(&mut self, held: &Arc<HeldBuffers>) -> UnsentMemory {
-        if self.unsent.is_empty() { UnsentMemory::default() } else { self.unsent.count(held) }
+    pub(crate) fn count_memory(&mut self, held: &Arc<HeldBuffers>, conn: ConnId) -> UnsentMemory {
+        if self.unsent.is_empty() { UnsentMemory::default() } else { self.unsent.count(held, conn) }
     }
     /// Whether there is unsent output for which no event will come.
     pub(crate) fn can_send_more(&self) -> bool {

@@ -4,6 +4,7 @@ use crate::shared::held_buffers::{HeldBuffers, Hold};
 use crate::util::io_slices::prefix;
 use oxkeeper_machine::sync::Arc;
 use oxkeeper_proto::splice::{SharedBytes, Splices};
+use oxkeeper_types::ConnId;
 use std::collections::VecDeque;
 use std::io::IoSlice;
 
@@ -30,7 +31,8 @@ impl Part {
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct UnsentMemory {
     pub private: usize,
-    pub shared: usize,
+    /// The shared buffers that were not counted before.
+    pub newly_shared: usize,
 }
 
 #[derive(Debug, Default)]
@@ -96,14 +98,15 @@ impl Unsent {
     }
 
     /// Enters the shared buffers in `held`, and measures the queue.
-    pub fn count(&mut self, held: &Arc<HeldBuffers>) -> UnsentMemory {
-        let mut memory = UnsentMemory { private: self.parts.capacity() * size_of::<Part>(), shared: 0 };
+    pub fn count(&mut self, held: &Arc<HeldBuffers>, conn: ConnId) -> UnsentMemory {
+        let mut memory = UnsentMemory { private: self.parts.capacity() * size_of::<Part>(), newly_shared: 0 };
         for part in &mut self.parts {
             match part {
                 Part::Private(bytes) => memory.private += bytes.capacity(),
+                Part::Shared(_, Some(_)) => {}
                 Part::Shared(bytes, hold) => {
-                    hold.get_or_insert_with(|| held.hold(bytes));
-                    memory.shared += bytes.capacity();
+                    *hold = Some(held.hold(bytes, conn));
+                    memory.newly_shared += bytes.capacity();
                 }
             }
         }
@@ -131,7 +134,7 @@ mod tests {
             unsent.push(b"a".to_vec());
             unsent.push_spliced(b"bcde", splices);
             unsent.push(b"f".to_vec());
-            assert_eq!((unsent.count(&held).shared, held.bytes()), (9, 0));
+            assert_eq!((unsent.count(&held, ConnId(1)).newly_shared, held.bytes()), (9, 0));
 
             for expected in EXPECTED.chunks(step) {
                 assert_eq!(Vec::from_iter(unsent.front(step).iter().flat_map(|slice| slice.to_vec())), expected);

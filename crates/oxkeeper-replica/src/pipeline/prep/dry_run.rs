@@ -1,0 +1,68 @@
+//! Finds the error that a write would get, without making a transaction of it.
+
+use super::{Context, Prep, PrepRequest, malformed, size};
+use crate::auth::AclMemo;
+use crate::options::Options;
+use crate::pipeline::keeper;
+use oxkeeper_proto::client::keeper::Writes;
+use oxkeeper_tree::Tree;
+use oxkeeper_types::{ErrorCode, Millis, OpCode, Zxid};
+use std::cell::Cell;
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Failure {
+    Request(ErrorCode),
+    /// Of a multi with `count` parts.
+    Part {
+        code: ErrorCode,
+        index: usize,
+        count: usize,
+    },
+}
+
+impl From<ErrorCode> for Failure {
+    fn from(code: ErrorCode) -> Failure {
+        Failure::Request(code)
+    }
+}
+
+impl Prep {
+    /// Leaves the pending changes as they are. The request is no closeSession, which cannot be rolled back.
+    pub(crate) fn dry_run(&mut self, tree: &Tree, options: &Options, request: &PrepRequest) -> Result<(), Failure> {
+        let context = Context {
+            tree,
+            options,
+            request,
+            zxid: Zxid(i64::MAX),
+            wall: Millis(0),
+            acl_memo: AclMemo::default(),
+            expansion_budget: Cell::new(size::expansion_budget(request.body.len()).min(options.record_bytes_max)),
+        };
+
+        self.overlay.begin(tree);
+        let result = self.try_parts(&context);
+
+        self.overlay.roll_back();
+        self.content_crcs.clear();
+        self.quotas_exceeded.clear();
+        result
+    }
+
+    fn try_parts(&mut self, cx: &Context<'_>) -> Result<(), Failure> {
+        if cx.request.op != OpCode::Multi {
+            self.transaction(cx)?;
+            return Ok(());
+        }
+
+        let multi = Writes::of_multi(cx.request.body).map_err(malformed)?;
+        let count = multi.parts.len();
+        for (index, part) in multi.parts.into_iter().enumerate() {
+            match keeper::prepare(self, cx, part) {
+                Ok(_) => {}
+                Err(code) if multi.is_lone || code == ErrorCode::MarshallingError => return Err(code.into()),
+                Err(code) => return Err(Failure::Part { code, index, count }),
+            }
+        }
+        Ok(())
+    }
+}

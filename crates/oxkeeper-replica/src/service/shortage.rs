@@ -1,0 +1,89 @@
+//! Carries out the [verdicts](Verdict) on writes during a shortage of memory or disk space.
+//!
+//! A refused write keeps its place like a sync, and takes no space in the log. When its response is due, the tree has all
+//! earlier writes, so an ordinary error that it would get there is linearizable. That error takes precedence.
+
+use super::Service;
+use crate::input::Submitted;
+use crate::output::{CloseReason, Denial};
+use crate::pipeline::flight::{ClientSync, NO_SPACE};
+use crate::pipeline::prep::{Failure, Prep, PrepRequest};
+use crate::space::{Shortage, Verdict};
+use crate::step::Step;
+use oxkeeper_tree::Tree;
+use oxkeeper_types::{ErrorCode, OpCode};
+
+impl Service {
+    /// For a request of this server's client: whether it is refused, or `None` if its connection is closed instead.
+    #[cold]
+    pub fn lacks_space_for(&mut self, cx: &mut Step, request: &Submitted) -> Option<bool> {
+        // The rest of a closed connection's pipeline would fill the log with errors.
+        self.clients.sessions().session_of(request.conn)?;
+
+        let write = &prep_request(request);
+        match self.space.ration(cx, self.shortage(), write, self.flight.last_prepared()) {
+            Verdict::Accept => Some(false),
+            // At once, so that no later write of the connection takes effect.
+            Verdict::Retry if self.ordinary_error(cx.tree, write).is_none() => {
+                self.clients.on_disconnected(request.conn);
+                cx.out.close(request.conn, CloseReason::NotServing);
+                cx.signals.denials.insert(request.conn, Denial::Disconnected);
+                None
+            }
+            Verdict::Retry | Verdict::Refuse => Some(true),
+        }
+    }
+
+    /// For a learner's request: the error to propose in its place, if any.
+    #[cold]
+    pub fn refusal_of_forwarded(&mut self, cx: &Step, request: &PrepRequest) -> Option<ErrorCode> {
+        let shortage = self.shortage();
+        let verdict = self.space.ration(cx, shortage, request, self.flight.last_prepared());
+        if verdict == Verdict::Accept {
+            return None;
+        }
+
+        // A failed multi is logged with the data of its earlier parts.
+        if verdict == Verdict::Refuse && shortage == Shortage::Disk && request.op == OpCode::Multi {
+            return Some(NO_SPACE);
+        }
+
+        let prep = self.writes.prep_mut();
+        prep.is_local_session = self.clients.sessions().is_presumed_local(request.session);
+        prep.dry_run(cx.tree, &self.options, request).is_ok().then(|| self.space.error_for(cx.tree, request))
+    }
+
+    /// Also responds to a refused write.
+    pub fn respond_to_sync(&mut self, cx: &mut Step, sync: &ClientSync) {
+        let request = &sync.request;
+        if request.op == OpCode::Sync {
+            return self.clients.respond_to_sync(sync, cx.tree.last_processed(), cx.out);
+        }
+
+        let write = &prep_request(request);
+        let ordinary = self.ordinary_error(cx.tree, write);
+        if ordinary.is_none() && self.clients.sessions().session_of(request.conn).is_some() {
+            cx.signals.denials.insert(request.conn, Denial::Refused);
+        }
+
+        let failure = ordinary.unwrap_or_else(|| self.space.error_for(cx.tree, write).into());
+        self.clients.respond_with_failure(request, failure, cx.tree.last_processed(), cx.out);
+    }
+
+    /// Ignores the writes in flight.
+    fn ordinary_error(&self, tree: &Tree, request: &PrepRequest) -> Option<Failure> {
+        let mut prep = Prep::new(self.options.seed);
+        prep.is_local_session = self.clients.is_local(request.session);
+        prep.session_ephemerals_max = self.writes.prep().session_ephemerals_max;
+
+        prep.dry_run(tree, &self.options, request).err()
+    }
+}
+
+fn prep_request(request: &Submitted) -> PrepRequest<'_> {
+    PrepRequest {
+        xid: request.xid,
+        auth: &request.auth,
+        ..PrepRequest::own(request.session, request.op, &request.body)
+    }
+}
