@@ -61,6 +61,10 @@ impl World {
                 trace.note(*now, actor, "log", &[], || text.clone());
                 check.on_logged(h, &text);
             }
+            Observation::Denied(conn) => {
+                trace.note(*now, actor, "write denied", &[], String::new);
+                check.on_write_denied(h, conn);
+            }
             Observation::Counted(name) => check.count(name),
             Observation::OverBudget(how) => check.fail("Memory", format!("server {} {how}", h + 1)),
             Observation::PastDeadline(how) => check.fail("PastDeadline", format!("server {} {how}", h + 1)),

@@ -2,7 +2,7 @@
 //!
 //! | Rule | Violated when |
 //! |---|---|
-//! | ExactlyOnce | a write has two transactions, or has a response and none |
+//! | ExactlyOnce | a write has two transactions, or a response and none, unless it is refused |
 //! | NoHole | a write takes effect although the previous write of its connection was never executed |
 //! | StaleWrite | a write takes effect that was proposed after its session had moved to a later connection (ZOOKEEPER-417) |
 //! | OvertakenWrite | a write takes effect after the zxid at which its session has read on a later connection |
@@ -16,7 +16,7 @@ use oxkeeper_proto::client::{ConnectResponse, ReplyHeader, XID_EVENT};
 use oxkeeper_proto::txn::{Txn, TxnEntry};
 use oxkeeper_replica::pipeline::route::{Route, route};
 use oxkeeper_types::{ErrorCode, OpCode, SessionId, Zxid};
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 /// A request needs at most a few rounds: a probe or a session upgrade, then its own transaction.
 const ROUNDS_MAX: u64 = 10;
@@ -94,6 +94,12 @@ pub(super) struct Ledger {
     /// fence is the first write or sync.
     commits_handshakes: bool,
     may_refuse: bool,
+    /// The zxids of the responses that have no transaction and may be those of refused writes.
+    pub unlogged: BTreeSet<(SessionId, Zxid)>,
+    /// The writes that have got a response without a transaction.
+    refused: BTreeSet<(SessionId, i32)>,
+    /// The sessions that each server has denied a write. It delays their requests on purpose.
+    pub paced: BTreeSet<(usize, SessionId)>,
 }
 
 impl Ledger {
@@ -107,6 +113,9 @@ impl Ledger {
             rounds: vec![0; options.machines()],
             commits_handshakes: crate::settings::all_keep_connections(options),
             may_refuse: crate::fault::full_disks::may_refuse(options),
+            unlogged: BTreeSet::new(),
+            refused: BTreeSet::new(),
+            paced: BTreeSet::new(),
         }
     }
 
@@ -152,6 +161,10 @@ impl Checks {
 
     /// Runs whenever the client sends something, be it a ping or its FIN.
     pub(crate) fn check_progress(&mut self, connection: &Connection) {
+        if connection.session.is_some_and(|session| self.ledger.paced.contains(&(connection.server, session))) {
+            return;
+        }
+
         let rounds = self.ledger.rounds[connection.server] - connection.waits_since;
         if let Some(request) = connection.pending.front().filter(|_| rounds > ROUNDS_MAX && !connection.is_blocked) {
             let text = format!("{} has no response after {rounds} later writes in a row", label(connection, request));
@@ -199,6 +212,17 @@ impl Checks {
             connection.waits_since = self.ledger.rounds[h];
         }
         let Some(session) = connection.session else { return };
+
+        // A lone Keeper write has no standard op. The client checks that the write has failed.
+        let may_be_refused = self.ledger.may_refuse
+            && (request.is_write() || request.op.is_none())
+            && !matches!(request.op, Some(OpCode::Delete | OpCode::CloseSession | OpCode::Reconfig));
+        if may_be_refused && !self.ledger.committed.contains_key(&(session, request.xid)) {
+            self.ledger.unlogged.insert((session, header.zxid));
+            self.ledger.refused.insert((session, request.xid));
+            return;
+        }
+
         let is_sync = request.op == Some(OpCode::Sync) && !self.has_foreign_led;
         let shows_state = header.xid.0 > 0 && (header.error == 0 || header.error == ErrorCode::NoNode.number());
         if (header.error == 0 && (is_sync || request.is_write())) || (shows_state && connection.is_move_logged) {
@@ -273,6 +297,9 @@ impl Checks {
         let describe = || format!("request {} of session {session} is committed at {zxid}", xid);
         if xid <= 0 && !matches!(entry.txn, Txn::CreateSession { .. }) {
             return;
+        }
+        if self.ledger.refused.contains(&(session, xid)) {
+            return self.fail("ExactlyOnce", format!("{} after it was refused", describe()));
         }
         let is_executed = !matches!(entry.txn, Txn::Error { code } if code == ErrorCode::SessionMoved.number());
         if let Some((first, _)) = self.ledger.committed.insert((session, xid), (zxid, is_executed)) {

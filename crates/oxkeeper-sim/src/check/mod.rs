@@ -15,6 +15,7 @@ mod lease;
 mod local;
 mod lock;
 mod majority;
+mod refusal;
 mod session;
 mod told;
 mod transfer;

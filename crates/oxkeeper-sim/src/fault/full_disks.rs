@@ -137,11 +137,7 @@ impl World {
 
     pub(crate) fn check_refusal_for_space(&mut self, c: usize, asked: &Operation) {
         self.trace.note(self.now, Actor::Client(c), "refused for space", &[], String::new);
-        let adds_data = matches!(
-            asked,
-            Operation::Create { .. } | Operation::Set { .. } | Operation::SetAcl { .. } | Operation::Multi { .. }
-        );
-        if !adds_data || !may_refuse(&self.options) {
+        if !asked.adds_data() || !may_refuse(&self.options) {
             self.check.fail("FullDisk", format!("client {} is refused {asked:?} for lack of space", c + 1));
         }
     }

@@ -1,7 +1,7 @@
 //! Memory budgets that the workload's tree outgrows for part of a run.
 //!
-//! The rule `Memory`: a leader proposes no create while its tree is at the ceiling of its budget, and a standalone server
-//! none at the budget itself. `FullDisk` checks what is refused, and `Liveness` that writes resume.
+//! The rule `Memory`: without a reserve for small writes, a leader proposes no create while its tree is at the ceiling of its
+//! budget, and a standalone server none at the budget itself. `FullDisk` checks what is refused, and `Liveness` that writes resume.
 
 use crate::mutants::Mutant;
 use crate::random::Random;
@@ -29,6 +29,8 @@ pub(crate) struct Budget {
     period: Range<u64>,
     /// What the tree may grow by once the period has begun.
     growth: u64,
+    /// For small writes.
+    pub reserve: u64,
     bytes: Option<u64>,
     is_ignored: bool,
 }
@@ -40,9 +42,11 @@ impl Budget {
         let machines = if r.chance(50) { u64::MAX } else { r.draw() };
         let (start, growth) = (r.between(span / 20, span / 2), r.below(2000));
         let (period, is_ignored) = (start..start + r.between(span / 20, span / 4), options.planted.is_some());
+        let reserve = if is_ignored { 0 } else { *r.pick(&[0, 0, 4 << 10, 32 << 10]) };
         (is_limited(options) && (machines >> machine) & 1 == 1).then_some(Budget {
             period,
             growth,
+            reserve,
             bytes: None,
             is_ignored,
         })
@@ -56,7 +60,7 @@ impl Budget {
 
     /// Checks the disk requests of one step.
     pub fn check(&self, tree: &Tree, requests: &[Persist], mode: impl FnOnce() -> Mode) -> Result<(), String> {
-        let Some(budget) = self.bytes.filter(|_| !requests.is_empty()) else { return Ok(()) };
+        let Some(budget) = self.bytes.filter(|_| self.reserve == 0 && !requests.is_empty()) else { return Ok(()) };
         let creates = |request: &Persist| {
             let Persist::Append { txn, .. } = request else { return false };
             TxnEntry::read(txn).is_ok_and(|entry| matches!(entry.txn, Txn::Create { .. }))

@@ -22,7 +22,7 @@ use oxkeeper_replica::transfer::TransferEvent;
 use oxkeeper_replica::{Control, Effects, Event, Input, Now, Outputs, Replica, Setup, State, WatchTable};
 use oxkeeper_server::core::replica::CoreReplica;
 use oxkeeper_types::persist::{Persist, Persisted};
-use oxkeeper_types::{Epoch, Millis, SessionId, Zxid};
+use oxkeeper_types::{ConnId, Epoch, Millis, SessionId, Zxid};
 use oxkeeper_zab::{Input as ZabInput, LinkId, Members, ZabReport};
 
 /// What the checkers observe of a server.
@@ -68,6 +68,8 @@ pub enum Observation {
     Members(Members),
     /// How the server has exceeded its memory budget.
     OverBudget(String),
+    /// A write of this connection has failed for lack of space.
+    Denied(ConnId),
     /// A case that `coverage` counts.
     Counted(&'static str),
     /// How a timer has stayed in the past.
@@ -177,6 +179,7 @@ impl Watched {
         let (held, session) = (self.replica.held_inputs(), session_of(&input));
         self.replica.handle(state, now, input, effects);
         self.observe_replay(held, session);
+        self.observe_denials(effects);
         if let Some(budget) = &self.budget
             && let Err(how) = budget.check(&state.tree, &effects.io.persist[persists..], || self.replica.report().mode)
         {
@@ -228,10 +231,11 @@ impl Watched {
             with(|kernel| kernel.core_rounds[self.machine] += 1);
         }
         let from = lengths(&effects.io);
-        if let Some(budget) =
-            self.budget.as_mut().and_then(|budget| budget.advance(with(|kernel| kernel.now), &state.tree))
+        if let Some(budget) = &mut self.budget
+            && let Some(bytes) = budget.advance(with(|kernel| kernel.now), &state.tree)
         {
-            self.replica.handle(state, now, Event::MemoryBudget(budget), effects);
+            self.replica.handle(state, now, Event::MemoryReserve(budget.reserve), effects);
+            self.replica.handle(state, now, Event::MemoryBudget(bytes), effects);
         }
         self.replica.handle(state, now, event, effects);
         if !is_routine || effects.io.peers.len() > from[1] {
@@ -253,6 +257,10 @@ impl Watched {
         while let Some(forged) = self.fault_injector.next_forged_input() {
             self.take(state, now, forged, effects);
         }
+    }
+
+    fn observe_denials(&self, effects: &Effects) {
+        effects.signals.denials.keys().for_each(|conn| self.observe(Observation::Denied(*conn)));
     }
 
     fn committed(&self) -> Zxid {
@@ -386,6 +394,7 @@ impl CoreReplica for Watched {
         pass_point("before an apply");
         let from = lengths(&effects.io);
         self.replica.apply(state, watches, now, effects);
+        self.observe_denials(effects);
         self.observe(Observation::Applied { last: state.tree.last_processed(), digest: state.tree.digest() });
         self.passes(("before a delivery", "after an apply"));
         self.pass_old_learner(&mut effects.io, from[1]);

@@ -17,7 +17,7 @@ use oxkeeper_client::core::call::{Reply, Request};
 use oxkeeper_client::core::keeper::{FLAGS_PATH, read_flags};
 use oxkeeper_client::core::session::{Event as SessionEvent, Outcome, Session, SessionOptions, SessionState, Ticket};
 use oxkeeper_proto::jute::Reader;
-use oxkeeper_types::{Millis, SessionId, Zxid};
+use oxkeeper_types::{ErrorCode, Millis, SessionId, Zxid};
 use std::collections::BTreeMap;
 
 /// The connect timeout, and the pause between attempts.
@@ -445,9 +445,12 @@ impl World {
         }
         let (seen, keeper) = (client.seen, client.keeper_requests.remove(&number));
         self.check.session_is_alive(session, client.session.timeout_ms(), pending.asked_at);
-        let is_refused = error == oxkeeper_types::ErrorCode::NotReadOnly.number();
+        let is_refused = [ErrorCode::NotReadOnly, ErrorCode::ConnectionLoss].map(ErrorCode::number).contains(&error);
+        let is_unlogged = self.check.is_unlogged_failure(session, &pending.asked, reply);
         if is_refused {
             self.check_refusal_for_space(c, &pending.asked);
+        } else if is_unlogged {
+            self.check.on_unlogged_failure(c, seen, &pending, reply);
         } else {
             self.check.on_any_reply(c, session, seen, (&pending, keeper.as_ref()), reply);
         }
@@ -473,7 +476,7 @@ impl World {
             Operation::Sync { .. } if error == 0 => client.synced = client.synced.max(pending.acked_before),
             _ => {}
         }
-        client.served |= self.healed && pending.asked.is_write() && !is_refused;
+        client.served |= self.healed && pending.asked.is_write() && !is_refused && !is_unlogged;
     }
 
     /// Ends the connection on the client's side, and schedules the next attempt.

@@ -72,6 +72,13 @@ pub enum Operation {
 }
 
 impl Operation {
+    pub(crate) fn adds_data(&self) -> bool {
+        matches!(
+            self,
+            Operation::Create { .. } | Operation::Set { .. } | Operation::SetAcl { .. } | Operation::Multi { .. }
+        )
+    }
+
     pub fn is_write(&self) -> bool {
         use Operation::*;
         matches!(self, Create { .. } | Set { .. } | Delete { .. } | SetAcl { .. } | Multi { .. } | Reconfig | Close)
