@@ -129,10 +129,11 @@ fn a_full_server_refuses_growth_serves_the_rest_and_resumes_after_cleanup() {
         assert_eq!(metric(port, "oxkeeper_disk_full"), 1.0);
         let zxid = client.last_zxid();
         let delete = || MultiOp::Delete(DeleteRequest { path: "/b".into(), version: -1 });
-        let set = MultiOp::SetData(SetDataRequest { path: "/a".into(), data: None, version: -1 });
+        let set = MultiOp::SetData(SetDataRequest { path: "/a".into(), data: Some(&[7; VALUE_BYTES]), version: -1 });
         assert!(!is_accepted(client.multi(&[delete(), set])));
-        assert!(!is_accepted(client.create("/c", "", CreateMode::Ephemeral)));
+        assert!(!is_accepted(client.create("/c", [7; VALUE_BYTES], CreateMode::Ephemeral)));
         assert_eq!(client.last_zxid(), zxid, "refusals take no space in the log");
+        client.create("/c", "", CreateMode::Ephemeral).unwrap();
         client.multi(&[delete()]).unwrap();
         let other = server.client();
         other.delete("/a", -1).unwrap();
@@ -177,7 +178,7 @@ fn a_full_snapshot_volume_stops_growth_too() {
         let client = server.client();
         create(&client, &["/node"]);
         fill(&data);
-        eventually("writes are refused", || !is_accepted(client.set("/node", "", -1)));
+        eventually("writes are refused", || !rewrite(&client));
         unfill(&data);
         eventually("writes resume", || rewrite(&client));
     });
@@ -362,7 +363,7 @@ fn a_full_majority_makes_every_member_refuse_growth() {
         trio.client(ids[2]).close().unwrap();
 
         unfill(&trio.data(ids[1]));
-        clients.iter().for_each(|client| eventually("writes resume", || is_accepted(client.set("/node", "", -1))));
+        clients.iter().for_each(|client| eventually("writes resume", || rewrite(client)));
     });
 }
 
@@ -381,7 +382,7 @@ fn a_volume_without_inodes_is_full_and_its_log_still_rolls() {
         assert!(!rewrite(&client));
         client.delete("/node", -1).unwrap();
         fillers.iter().for_each(|file| fs::remove_file(file).unwrap());
-        eventually("writes resume", || is_accepted(client.create("/again", "", CreateMode::Persistent)));
+        eventually("writes resume", || is_accepted(client.create("/again", [7; VALUE_BYTES], CreateMode::Persistent)));
     });
 }
 

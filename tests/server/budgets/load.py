@@ -10,6 +10,7 @@ from harness.checks import wait
 from harness.ports import HOST
 
 REFUSED, QUOTA_EXCEEDED = -119, -125
+EPHEMERAL = 1
 MIB = 1 << 20
 OPEN = (1, 31, "world", "anyone")
 
@@ -51,12 +52,33 @@ class Pipeline(wire.Client):
             if code in errors:
                 return start + errors.index(code)
 
+    def until_closed(self, request_of, batch):
+        """Returns the results of the complete batches."""
+        results = []
+        with ignoring_close():
+            for start in itertools.count(0, batch):
+                assert start < 5_000_000, "the connection stays open"
+                results += self.run(map(request_of, range(start, start + batch)))
+                assert REFUSED not in results[start:]
+        return results
+
     def is_closed(self):
         try:
             self.one(get("/"))
         except ConnectionError:
             return True
         return False
+
+
+def exhaust_reserve(server):
+    """Opens sessions on a full server until a new one cannot create an ephemeral node."""
+
+    def take_share(size):
+        client = Pipeline(server, timeout_ms=600_000)
+        return client.until_closed(lambda n: create(f"/{client.session:x}-{n}", size, flags=EPHEMERAL), 1).count(0)
+
+    while sum(in_parallel(take_share, [2000] * 32 + [0] * 8)):
+        pass
 
 
 def trio(scope, *lines):

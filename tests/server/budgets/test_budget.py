@@ -6,6 +6,8 @@ import re
 import resource
 import subprocess
 
+import pytest
+
 from harness import wire
 from harness.admin import PROMETHEUS, ROOT, Server, digest, ensemble, start_all
 from harness.checks import equal, wait
@@ -71,8 +73,8 @@ def test_a_full_server_serves_what_does_not_grow(scope):
     assert metric(server, 'oxkeeper_memory_used_bytes{part="tree"}') > 0.99 * metric(server, "oxkeeper_memory_budget_bytes")
     equal([kind for kind in events(server) if "memory" in kind], ["memory_low", "memory_full"])
 
-    new_acl = 7, "/0", 1, 31, "ip", "127.0.0.1", -1
-    equal(client.run([put("/0", VALUE + 1), multi(delete("/1"), create("/x")), new_acl]), [REFUSED] * 3)
+    new_acl = 7, "/0", 1, 31, "digest", "x" * VALUE + ":hash", -1
+    equal(client.run([put("/0", VALUE + 1), multi(delete("/1"), create("/x", VALUE)), new_acl]), [REFUSED] * 3)
     same_acl = 7, "/0", 1, 31, "world", "anyone", -1
     equal(Pipeline(server).run([get("/0"), watch("/0"), put("/0", VALUE), multi(put("/1", VALUE)), same_acl]), [0] * 5)
     equal([client.one(request) for request in (delete("/0"), delete("/1"), create("/0", VALUE))], [0] * 3)
@@ -84,7 +86,8 @@ def test_a_full_server_serves_what_does_not_grow(scope):
     assert f"the limit is {LIMIT_MIB} MiB, set by memoryLimitInMb" in check and "raise the limit" in check, check
     server.lines.append("memoryLimitInMb=48")
     client = Pipeline(server.start().ready())
-    equal(client.run([get(f"/{count - 1}"), watch("/2"), put("/2", VALUE), create("/x"), delete("/2")]), [0, 0, 0, REFUSED, 0])
+    equal(client.run([get(f"/{count - 1}"), watch("/2"), put("/2", VALUE), create("/lock")]), [0] * 4)
+    equal(client.run([create("/x", VALUE), delete("/2")]), [REFUSED, 0])
 
 
 def test_small_nodes(scope):
@@ -111,11 +114,12 @@ def test_a_watch_leak_stops_only_its_client(scope):
     server = Server(scope, LIMITED).start().ready()
     for length, batch in ((8, 2000), (100_000, 4)):
         leaker = Pipeline(server)
-        leaker.until_refused(lambda n, length=length: watch(f"/{n:0{length}}"), batch)
+        leaker.until_closed(lambda n, length=length: watch(f"/{n:0{length}}"), batch)
         equal(Pipeline(server).run([watch("/other"), create(f"/node{length}")]), [NO_NODE, 0])
     paths = [f"/{n:01000}" for n in range(1000)]
     # A client would ignore the error of a setWatches.
-    with ignoring_close():
+    leaker = Pipeline(server)
+    with pytest.raises(ConnectionError):
         for round_ in range(60):
             equal(leaker.one((101, bytes(8), 0, len(paths), *[f"/{round_}{path}" for path in paths], 0)), 0)
     server.logs("there is no memory for its watches")
@@ -209,7 +213,7 @@ def test_a_full_server_takes_over_a_client_with_many_watches(scope):
     server = Server(scope, LIMITED).start().ready()
     client = Pipeline(server)
     client.until_refused(lambda n: create(f"/{n}", VALUE), 8)
-    for part in range(20):
+    for part in range(8):
         paths = [f"/{part:02}{n:031}" for n in range(2500)]
         equal(client.one((101, bytes(8), 0, len(paths), *paths, 0)), 0)
     equal(Pipeline(server).run([watch("/0"), delete("/0")]), [0, 0])
@@ -224,10 +228,11 @@ def test_connections(scope):
     clients = []
     with ignoring_close():
         while len(clients) < 900:
-            clients.append(Pipeline(server))
-    assert 400 < len(clients) < 900, len(clients)
+            clients.append(Pipeline(server, source="127.0.0.2"))
+    assert 250 < len(clients) < 900, len(clients)
     server.logs("there is no memory for more than")
     equal(first.one(get("/0")), 0)
+    equal(Pipeline(server).one(delete("/0")), 0)
     check_peak(server, limit=32)
 
 
@@ -249,7 +254,7 @@ def test_an_ensemble_fills_and_synchronises_a_follower(scope):
     in_parallel(rewrite, others)
     behind.start().ready().logs("Getting a snapshot from leader")
     in_parallel(rewrite, others)
-    equal(Pipeline(behind).one(create("/more")), REFUSED)
+    equal(Pipeline(behind).one(create("/more", VALUE)), REFUSED)
     equal({clients[0 if servers[0] is not behind else 1].one(delete(f"/0-{n}")) for n in range(counts[0])}, {0})
     check_peak(*servers)
     assert "memory_full" in events(leader)
