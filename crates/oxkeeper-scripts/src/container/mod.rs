@@ -5,6 +5,8 @@
 
 mod bitnami;
 mod bitnami_auth;
+mod confluent;
+mod confluent_volumes;
 mod files;
 pub mod health;
 mod hooks;
@@ -32,8 +34,8 @@ use variables::Variables;
 /// The default command of both images.
 const SERVER: [&str; 2] = ["zkServer.sh", "start-foreground"];
 
-/// Prepares the container and executes the command. Variables specific to Bitnami's image select its behaviour.
-/// `own_names` are this binary's other names, for an image without links.
+/// Prepares the container and executes the command. Variables specific to Bitnami's or Confluent's image select its
+/// behaviour. `own_names` are this binary's other names, for an image without links.
 pub fn run(words: Vec<String>, own_names: &[&str]) -> ExitCode {
     enter(words, own_names, false)
 }
@@ -109,9 +111,14 @@ fn enter(mut words: Vec<String>, own_names: &[&str], is_bitnami: bool) -> ExitCo
 
 fn plan(variables: &Variables, is_bitnami: bool) -> Result<Plan, String> {
     if is_bitnami || bitnami::is_meant(variables) {
-        bitnami::plan(variables.clone())
-    } else {
-        Ok(official::plan(variables))
+        let selector = bitnami::selected_by(variables).unwrap_or_else(|| "/entrypoint.sh".into());
+        return confluent::defer_to(bitnami::plan(variables.clone())?, &selector, variables);
+    }
+
+    match official::selected_by(variables) {
+        Some(selector) => confluent::defer_to(official::plan(variables), selector, variables),
+        None if confluent::selected_by(variables).is_some() => confluent::plan(variables),
+        None => Ok(official::plan(variables)),
     }
 }
 

@@ -18,6 +18,14 @@ const KEYS: &[(&str, &str, &str)] = &[
 /// `clientPort` is never written, because the port follows the semicolon.
 const STANDALONE_MEMBER: &str = "server.1=localhost:2888:3888;2181";
 
+/// The first of this image's settings that the user has given. Our images set the directories themselves.
+pub(super) fn selected_by(variables: &Variables) -> Option<&'static str> {
+    ["ZOO_SERVERS", "ZOO_MY_ID", "ZOO_CFG_EXTRA", "ZOO_4LW_COMMANDS_WHITELIST"]
+        .into_iter()
+        .chain(KEYS.iter().map(|(_, variable, _)| *variable))
+        .find(|name| variables.value(name).is_some())
+}
+
 pub fn plan(variables: &Variables) -> Plan {
     let conf_dir = variables.path("ZOO_CONF_DIR", "/conf");
     let data_dir = variables.path("ZOO_DATA_DIR", "/data");

@@ -1,0 +1,62 @@
+//! Finds the data of a container that has Confluent's variables.
+//!
+//! Those variables also appear in files written for the official image, so they do not tell where the volumes are. Our
+//! images cannot declare Confluent's directories as volumes either: that would hide data on a mounted
+//! `/var/lib/zookeeper`.
+
+use super::files;
+use super::variables::Variables;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+
+const DATA_DIR: &str = "/var/lib/zookeeper/data";
+const DATA_LOG_DIR: &str = "/var/lib/zookeeper/log";
+
+/// Returns `dataDir` and `dataLogDir`.
+pub(super) fn choose(variables: &Variables) -> Result<(PathBuf, PathBuf), String> {
+    let root = variables.below_root("/");
+    let confluent_data = variables.below_root(DATA_DIR);
+    let confluent_log = variables.below_root(DATA_LOG_DIR);
+
+    let data = choose_between(&confluent_data, &variables.path("ZOO_DATA_DIR", "/data"), &root)?;
+    let log = choose_between(&confluent_log, &variables.path("ZOO_DATA_LOG_DIR", "/datalog"), &root)?;
+
+    // The logs are probably on an anonymous volume of the previous container.
+    if has_data(&confluent_data) && log != confluent_log && !has_data(&log) {
+        return Err(format!(
+            "{DATA_DIR} holds data, but its transaction logs are not mounted; mount their volume at {DATA_LOG_DIR}, or \
+            an empty one to give up the writes since the last snapshot"
+        ));
+    }
+
+    Ok((data, log))
+}
+
+/// Whether Confluent's directory holds data that a server in `data_dir` would not see.
+pub(super) fn has_other_data(variables: &Variables, data_dir: &Path) -> bool {
+    let confluent = variables.below_root(DATA_DIR);
+    has_data(&confluent) && !files::is_same(&confluent, data_dir)
+}
+
+/// Existing data decides. A new server takes Confluent's directory only if that is on a volume.
+fn choose_between(confluent: &Path, official: &Path, root: &Path) -> Result<PathBuf, String> {
+    match (has_data(confluent), has_data(official)) {
+        (true, true) if !files::is_same(confluent, official) => Err(format!(
+            "both {} and {} hold data; unmount the one that this server must not use",
+            confluent.display(),
+            official.display()
+        )),
+        (true, _) => Ok(confluent.to_owned()),
+        (false, false) if device(confluent) != device(root) => Ok(confluent.to_owned()),
+        (false, _) => Ok(official.to_owned()),
+    }
+}
+
+fn has_data(dir: &Path) -> bool {
+    dir.join("version-2").exists()
+}
+
+/// The file system that holds the directory, or would hold it.
+fn device(dir: &Path) -> Option<u64> {
+    dir.ancestors().find_map(|path| path.metadata().ok()).map(|metadata| metadata.dev())
+}
