@@ -95,11 +95,14 @@ impl Context {
     }
 
     pub fn limit_memory(&self, features: &Features, clients: &ClientPortOptions) {
+        if let Some(shares) = features.fixed_shares {
+            self.core.memory.fixed_shares.get_or_init(|| shares);
+        }
         lock(&self.server.watches).limits_mut().paths_max = features.budgets.session_watches_max;
         let Some(limit) = features.memory else { return };
         let (mib, budget) = (limit.bytes >> 20, limit.budget() >> 20);
         tracing::info!("the memory limit is {mib} MiB, set by {}; the budget for data is {budget} MiB", limit.source);
-        self.core.memory.set_limit(limit, clients.tls.is_some(), clients.frame_bytes_max);
+        self.core.memory.set_limit(limit, clients.frame_bytes_max);
         self.server.history.backlog.limit(limit.backlog());
     }
 
