@@ -4,11 +4,12 @@ apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
   name: one-oxkeeper
+  namespace: "keepers"
   labels:
-    app.kubernetes.io/name: oxkeeper
-    app.kubernetes.io/instance: "one"
-    app.kubernetes.io/version: "0.1.3"
+    app.kubernetes.io/instance: one
     app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: oxkeeper
+    app.kubernetes.io/version: 0.1.3
     helm.sh/chart: oxkeeper-0.1.3
 spec:
   maxUnavailable: 1
@@ -23,11 +24,12 @@ apiVersion: v1
 kind: ConfigMap
 metadata:
   name: one-oxkeeper
+  namespace: "keepers"
   labels:
-    app.kubernetes.io/name: oxkeeper
-    app.kubernetes.io/instance: "one"
-    app.kubernetes.io/version: "0.1.3"
+    app.kubernetes.io/instance: one
     app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: oxkeeper
+    app.kubernetes.io/version: 0.1.3
     helm.sh/chart: oxkeeper-0.1.3
 data:
   zoo.cfg: |
@@ -56,13 +58,14 @@ apiVersion: v1
 kind: Service
 metadata:
   name: one-oxkeeper-prometheus
+  namespace: "keepers"
   labels:
-    app.kubernetes.io/name: oxkeeper
-    app.kubernetes.io/instance: "one"
-    app.kubernetes.io/version: "0.1.3"
-    app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: oxkeeper-0.1.3
     app.kubernetes.io/component: prometheus
+    app.kubernetes.io/instance: one
+    app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: oxkeeper
+    app.kubernetes.io/version: 0.1.3
+    helm.sh/chart: oxkeeper-0.1.3
 spec:
   clusterIP: None
   publishNotReadyAddresses: true
@@ -78,11 +81,12 @@ apiVersion: v1
 kind: Service
 metadata:
   name: one-oxkeeper
+  namespace: "keepers"
   labels:
-    app.kubernetes.io/name: oxkeeper
-    app.kubernetes.io/instance: "one"
-    app.kubernetes.io/version: "0.1.3"
+    app.kubernetes.io/instance: one
     app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: oxkeeper
+    app.kubernetes.io/version: 0.1.3
     helm.sh/chart: oxkeeper-0.1.3
 spec:
   type: ClusterIP
@@ -98,11 +102,12 @@ apiVersion: v1
 kind: Service
 metadata:
   name: one-oxkeeper-servers
+  namespace: "keepers"
   labels:
-    app.kubernetes.io/name: oxkeeper
-    app.kubernetes.io/instance: "one"
-    app.kubernetes.io/version: "0.1.3"
+    app.kubernetes.io/instance: one
     app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: oxkeeper
+    app.kubernetes.io/version: 0.1.3
     helm.sh/chart: oxkeeper-0.1.3
 spec:
   clusterIP: None
@@ -121,15 +126,16 @@ apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   name: one-oxkeeper
+  namespace: "keepers"
   labels:
-    app.kubernetes.io/name: oxkeeper
-    app.kubernetes.io/instance: "one"
-    app.kubernetes.io/version: "0.1.3"
+    app.kubernetes.io/instance: one
     app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: oxkeeper
+    app.kubernetes.io/version: 0.1.3
     helm.sh/chart: oxkeeper-0.1.3
   annotations:
-    # Tells the next upgrade whether it restarts pods.
-    checksum/pod: 4b8863120dff8a476ac30ccfe9f8911392540819ae1147f58777be22b0a72bf3
+    checksum/pod: f0de7e23e1732e1a7d7d1e29daaab4edd526101e934b2734159f32e4954a6fe7
+    oxkeeper/chart-path: oxkeeper
 spec:
   replicas: 3
   serviceName: one-oxkeeper-servers
@@ -250,11 +256,12 @@ apiVersion: monitoring.coreos.com/v1
 kind: PodMonitor
 metadata:
   name: one-oxkeeper
+  namespace: "keepers"
   labels:
-    app.kubernetes.io/name: oxkeeper
-    app.kubernetes.io/instance: "one"
-    app.kubernetes.io/version: "0.1.3"
+    app.kubernetes.io/instance: one
     app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: oxkeeper
+    app.kubernetes.io/version: 0.1.3
     helm.sh/chart: oxkeeper-0.1.3
 spec:
   selector:
@@ -271,11 +278,12 @@ apiVersion: monitoring.coreos.com/v1
 kind: ServiceMonitor
 metadata:
   name: one-oxkeeper-prometheus
+  namespace: "keepers"
   labels:
-    app.kubernetes.io/name: oxkeeper
-    app.kubernetes.io/instance: "one"
-    app.kubernetes.io/version: "0.1.3"
+    app.kubernetes.io/instance: one
     app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: oxkeeper
+    app.kubernetes.io/version: 0.1.3
     helm.sh/chart: oxkeeper-0.1.3
 spec:
   selector:

@@ -1,3 +1,5 @@
+# The keys of Bitnami's ZooKeeper chart are translated or refused, as keys.yaml lists.
+
 # Number of pods. Use an odd number; 1 is a standalone server.
 replicaCount: 3
 # Number of voters at the first installation (default: replicaCount). It cannot change later, so set it before you change replicaCount.
@@ -6,12 +8,23 @@ initialVoters: null
 
 # Replaces RELEASE-oxkeeper in all names. It cannot change later.
 fullnameOverride: ""
+# Replaces oxkeeper in all names and in the label app.kubernetes.io/name. It cannot change later.
+nameOverride: ""
+
+# Added to all objects except the servers' claims, and rendered as templates. Pods get only the labels.
+commonLabels: {}
+commonAnnotations: {}
+
+# Keys among these values that only a parent chart reads, such as [chroot, client.timeout].
+parentKeys: []
 
 # global.imageRegistry replaces the registry of the chart's images, and global.imagePullSecrets adds to imagePullSecrets.
 # global.storageClass is not read: set persistence.storageClass.
 image:
+  registry: ""
   repository: oxkeeper
   tag: ""                 # default: the chart's appVersion
+  digest: ""              # sha256:...; overrides the tag
   pullPolicy: IfNotPresent
 imagePullSecrets: []
 
@@ -70,6 +83,7 @@ serviceAccount:
   annotations: {}
   automountServiceAccountToken: false
 
+# A memory request above 1Gi raises the default limit with it.
 resources:
   requests: {cpu: 250m, memory: 256Mi}
   limits: {memory: 1Gi}
@@ -77,6 +91,11 @@ resources:
 service:
   type: ClusterIP
   annotations: {}
+  ports: {}               # client and tls; default: ports.client and ports.secureClient
+  headless:
+    # Replaces RELEASE-oxkeeper-servers in the pods' DNS names. It is rendered as a template, and cannot change later.
+    servicenameOverride: ""
+    annotations: {}
 
 # Limits voluntary evictions, so that a majority stays up. The chart lowers maxUnavailable to what the quorum can spare: 0 for two voters.
 disruptionBudget:
@@ -151,6 +170,12 @@ podAnnotations: {}
 podLabels: {}
 nodeSelector: {}
 tolerations: []
-# Empty: servers go to different nodes where they can.
+# Servers go to different nodes: `soft` where they can, `hard` always. "" sets no rule, and `affinity` replaces it.
+podAntiAffinityPreset: soft
 affinity: {}
+topologySpreadConstraints: []   # of the servers; rendered as a template
+schedulerName: ""
+hostAliases: []
+dnsPolicy: ""
+dnsConfig: {}
 terminationGracePeriodSeconds: 60

@@ -5,8 +5,8 @@
 {{- range (lookup "apps/v1" "StatefulSet" .Release.Namespace "").items }}
 {{- if eq .metadata.name $name }}
 {{- $set = . }}
-{{- else if deepEqual .spec.selector.matchLabels (include "oxkeeper.selector" $ | fromYaml) }}
-{{- fail (printf "fullnameOverride: renaming %s would start empty servers on new volumes; keep the name" .metadata.name) }}
+{{- else if include "oxkeeper.isOwnSet" (list $ .) }}
+{{- fail (printf "nameOverride, fullnameOverride: renaming %s would start empty servers on new volumes; keep the name" .metadata.name) }}
 {{- end }}
 {{- end }}
 {{- $pods := dict }}
@@ -16,11 +16,40 @@
 {{- end }}
 {{- end }}
 {{- $state := dict "root" . "name" $name "set" $set "pods" $pods "map" (lookup "v1" "ConfigMap" .Release.Namespace $name) }}
+{{- if $set }}{{ include "oxkeeper.checkIdentity" $state }}{{ end }}
 {{- include "oxkeeper.checkClaims" $state }}
 {{- if $set }}{{ include "oxkeeper.checkClaimTemplates" $state }}{{ end }}
 {{- if and $state.map $pods (gt (int .Values.replicaCount) 1) }}
 {{- include "oxkeeper.checkSteps" $state }}
 {{- include "oxkeeper.checkRollout" $state }}
+{{- end }}
+{{- end }}
+
+{{- /* Takes the root and a StatefulSet. One release can contain this chart several times, each with its own nameOverride. */}}
+{{- define "oxkeeper.isOwnSet" -}}
+{{- $root := first . }}
+{{- $labels := (last .).spec.selector.matchLabels | default dict }}
+{{- $path := dig "metadata" "annotations" "oxkeeper/chart-path" "" (last .) }}
+{{- $selector := include "oxkeeper.selector" $root | fromYaml }}
+
+{{- if deepEqual $labels $selector }}yes
+{{- else if $path }}
+{{- if and (eq $path (dir $root.Template.BasePath)) (eq (get $labels "app.kubernetes.io/instance") $root.Release.Name) }}yes{{ end }}
+{{- /* Earlier charts record no path, and have no nameOverride. */}}
+{{- else if deepEqual $labels (set $selector "app.kubernetes.io/name" $root.Chart.Name) }}yes
+{{- end }}
+{{- end }}
+
+{{- /* A StatefulSet cannot change its selector or its service. */}}
+{{- define "oxkeeper.checkIdentity" -}}
+{{- if not (include "oxkeeper.isOwnSet" (list .root .set)) }}
+{{- fail (printf "the StatefulSet %s belongs to another chart or release; see 'Migrate from Bitnami's chart' in docs/guide/kubernetes.md" .name) }}
+{{- end }}
+{{- if not (deepEqual .set.spec.selector.matchLabels (include "oxkeeper.selector" .root | fromYaml)) }}
+{{- fail (printf "nameOverride: the selector of %s cannot change; keep the name" .name) }}
+{{- end }}
+{{- if ne .set.spec.serviceName (include "oxkeeper.headlessName" .root) }}
+{{- fail (printf "service.headless.servicenameOverride: the servers find each other through %s; keep the name" .set.spec.serviceName) }}
 {{- end }}
 {{- end }}
 
@@ -61,10 +90,8 @@
 {{- end }}
 {{- /* Sizes are compared in bytes, because the API server rewrites 8192Mi as 8Gi. */}}
 {{- define "oxkeeper.claimSummary" -}}
-{{- $units := dict "" 1 "k" 1e3 "M" 1e6 "G" 1e9 "T" 1e12 "Ki" 1024 "Mi" 1048576 "Gi" 1073741824 "Ti" 1099511627776 "m" 0.001 }}
 {{- range . }}
-{{- $size := include "oxkeeper.text" .spec.resources.requests.storage }}{{ $unit := regexFind "[A-Za-z]*$" $size }}
-{{- print " " .metadata.name ": " (mulf (trimSuffix $unit $size) (get $units $unit) | int64) " bytes, " }}
+{{- print " " .metadata.name ": " (include "oxkeeper.bytes" .spec.resources.requests.storage) " bytes, " }}
 {{- print (join " " .spec.accessModes) ", class " (toJson .spec.storageClassName) ";" }}
 {{- end }}
 {{- end }}
@@ -91,7 +118,7 @@
 {{- $restarts := ne (dig "metadata" "annotations" "checksum/pod" "" .set) (include "oxkeeper.podTemplate" .root | sha256sum) }}
 {{- $isPending := ne (dig "status" "currentRevision" "" .set) (dig "status" "updateRevision" "" .set) }}
 {{- $resumes := and $isPending (eq (dig "spec" "updateStrategy" "type" "" .set) "OnDelete") }}
-{{- if and (or $restarts $resumes) (ne (.root.Values.updateStrategy).type "OnDelete") }}
+{{- if and (or $restarts $isPending) (ne (.root.Values.updateStrategy).type "OnDelete") }}
 {{- $count := dig "spec" "replicas" .root.Values.replicaCount .set | min .root.Values.replicaCount | int }}
 {{- $unready := list }}{{ $skipped := list }}
 {{- range $ordinal := until $count }}
@@ -101,9 +128,24 @@
 {{- end }}
 {{- if $isReady }}{{ $skipped = $unready }}{{ else }}{{ $unready = append $unready (printf "%s-%d" $.name $ordinal) }}{{ end }}
 {{- end }}
-{{- $spare := div (sub (min (include "oxkeeper.voters" .root) $count) 1) 2 }}
-{{- if and $skipped (ge (len $unready) $spare) }}
+{{- /* A replaced pod becomes ready only in a quorum, and until then no other pod is replaced. */}}
+{{- $voters := min (include "oxkeeper.voters" .root) $count }}
+{{- $readyAfterFirst := sub $count (len $unready) | add1 }}
+{{- if le $readyAfterFirst (div $voters 2) }}
+{{- fail (include "oxkeeper.repairSteps" (list .root.Release.Namespace $unready)) }}
+{{- end }}
+{{- $spare := div (sub $voters 1) 2 }}
+{{- if and (or $restarts $resumes) $skipped (ge (len $unready) $spare) }}
 {{- fail (printf "not ready: %s. Restarting another pod now could end the quorum. Repair that first, or upgrade with updateStrategy.type=OnDelete and delete the pods yourself" (join ", " $skipped)) }}
 {{- end }}
 {{- end }}
+{{- end }}
+
+{{- /* Takes the namespace and the unready pods. */}}
+{{- define "oxkeeper.repairSteps" -}}
+not ready: {{ join ", " (last .) }}. Without a quorum, a rolling update would replace one pod and then wait forever.
+If the pods are still starting, wait for them. Otherwise:
+1. Repeat this upgrade with updateStrategy.type=OnDelete
+2. kubectl --namespace {{ first . }} delete pod {{ join " " (last .) }}
+3. When the pods are ready, repeat it with updateStrategy.type=RollingUpdate
 {{- end }}

@@ -1,10 +1,19 @@
+{{- define "oxkeeper.appName" -}}
+{{ .Values.nameOverride | default .Chart.Name }}
+{{- end }}
+
 {{- define "oxkeeper.name" -}}
+{{- $app := include "oxkeeper.appName" . }}
 {{- if .Values.fullnameOverride }}{{ .Values.fullnameOverride | trunc 50 | trimSuffix "-" }}
-{{- else if contains .Chart.Name .Release.Name }}{{ .Release.Name | trunc 50 | trimSuffix "-" }}{{ else }}{{ printf "%s-%s" .Release.Name .Chart.Name | trunc 50 | trimSuffix "-" }}{{ end }}
+{{- else if contains $app .Release.Name }}{{ .Release.Name | trunc 50 | trimSuffix "-" }}{{ else }}{{ printf "%s-%s" .Release.Name $app | trunc 50 | trimSuffix "-" }}{{ end }}
+{{- end }}
+
+{{- define "oxkeeper.headlessName" -}}
+{{- with (.Values.service.headless).servicenameOverride }}{{ tpl . $ }}{{ else }}{{ include "oxkeeper.name" . }}-servers{{ end }}
 {{- end }}
 
 {{- define "oxkeeper.selector" -}}
-app.kubernetes.io/name: {{ .Chart.Name }}
+app.kubernetes.io/name: {{ include "oxkeeper.appName" . }}
 app.kubernetes.io/instance: {{ quote .Release.Name }}
 {{- end }}
 
@@ -13,6 +22,26 @@ app.kubernetes.io/instance: {{ quote .Release.Name }}
 app.kubernetes.io/version: {{ .Chart.AppVersion | quote }}
 app.kubernetes.io/managed-by: {{ .Release.Service }}
 helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version }}
+{{- end }}
+
+{{- /* Leaves out the selector's labels, which cannot change. */}}
+{{- define "oxkeeper.commonLabels" -}}
+{{- $labels := omit (.Values.commonLabels | default dict) "app.kubernetes.io/name" "app.kubernetes.io/instance" }}
+{{- with include "oxkeeper.strings" $labels }}{{ tpl . $ }}{{ end }}
+{{- end }}
+
+{{- /* An object's metadata, except its name. Takes `root`, and optionally the object's own `labels` and `annotations`. */}}
+{{- define "oxkeeper.metadata" -}}
+{{- $labels := include "oxkeeper.commonLabels" .root | fromYaml }}
+{{- $labels = mergeOverwrite $labels (include "oxkeeper.labels" .root | fromYaml) (.labels | default dict) }}
+{{- $annotations := dict }}
+{{- with .root.Values.commonAnnotations }}{{ $annotations = tpl (toYaml .) $.root | fromYaml }}{{ end -}}
+
+namespace: {{ quote .root.Release.Namespace }}
+labels: {{- include "oxkeeper.strings" $labels | nindent 2 }}
+{{- with mergeOverwrite $annotations (.annotations | default dict) | include "oxkeeper.strings" }}
+annotations: {{- . | nindent 2 }}
+{{- end }}
 {{- end }}
 
 {{- /* Labels or annotations. Kubernetes refuses values that YAML reads as numbers or booleans. */}}
@@ -153,7 +182,7 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version }}
 
 {{- /* The DNS domain of the pods. */}}
 {{- define "oxkeeper.domain" -}}
-{{ include "oxkeeper.name" . }}-servers.{{ .Release.Namespace }}.svc.{{ .Values.clusterDomain }}
+{{ include "oxkeeper.headlessName" . }}.{{ .Release.Namespace }}.svc.{{ .Values.clusterDomain }}
 {{- end }}
 
 {{- /* The defaults are repeated here because `helm upgrade --reuse-values` does not read values.yaml. */}}
@@ -171,6 +200,14 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version }}
 {{- /* A value as text. Helm reads every YAML number as a float, and would print large ones with an exponent. */}}
 {{- define "oxkeeper.text" -}}
 {{- if kindIs "float64" . }}{{ toJson . }}{{ else if kindIs "slice" . }}{{ join "," . }}{{ else }}{{ . }}{{ end }}
+{{- end }}
+
+{{- /* A Kubernetes quantity in bytes. */}}
+{{- define "oxkeeper.bytes" -}}
+{{- $units := dict "" 1 "k" 1e3 "M" 1e6 "G" 1e9 "T" 1e12 "Ki" 1024 "Mi" 1048576 "Gi" 1073741824 "Ti" 1099511627776 "m" 0.001 }}
+{{- $size := include "oxkeeper.text" . }}
+{{- $unit := regexFind "[A-Za-z]*$" $size }}
+{{- mulf (trimSuffix $unit $size) (get $units $unit) | int64 }}
 {{- end }}
 
 {{- /* How far the servers are with TLS among each other. Neighbours in this list understand each other. */}}

@@ -17,7 +17,7 @@ imagePullSecrets:
 - name: {{ if kindIs "map" . }}{{ quote .name }}{{ else }}{{ quote . }}{{ end }}
 {{- end }}
 {{- end }}
-{{- range $key, $value := pick .Values "nodeSelector" "tolerations" "priorityClassName" }}
+{{- range $key, $value := pick .Values "nodeSelector" "tolerations" "priorityClassName" "schedulerName" "hostAliases" "dnsPolicy" "dnsConfig" }}
 {{- if $value }}
 {{ dict $key $value | toYaml }}
 {{- end }}
@@ -29,8 +29,10 @@ imagePullSecrets:
 {{- end }}
 
 {{- define "oxkeeper.containerSettings" -}}
-{{- $tag := .Values.image.tag | default .Chart.AppVersion | include "oxkeeper.text" -}}
-image: {{ include "oxkeeper.image" (list . (print .Values.image.repository ":" $tag)) }}
+{{- $tag := .Values.image.tag | default .Chart.AppVersion | include "oxkeeper.text" }}
+{{- $image := print .Values.image.repository ":" $tag }}
+{{- with .Values.image.digest }}{{ $image = print $.Values.image.repository "@" . }}{{ end -}}
+image: {{ include "oxkeeper.image" (list . .Values.image.registry $image) }}
 imagePullPolicy: {{ .Values.image.pullPolicy }}
 securityContext: {{- include "oxkeeper.containerContext" . | nindent 2 }}
 {{- if or .Values.extraEnvVarsCM .Values.extraEnvVarsSecret }}
@@ -44,10 +46,10 @@ envFrom:
 {{- end }}
 {{- end }}
 
-{{- /* global.imageRegistry replaces the registry that an image names. */}}
+{{- /* Takes the root, a registry and an image. global.imageRegistry, or else that registry, replaces the one that the image names. */}}
 {{- define "oxkeeper.image" -}}
 {{- $image := last . }}
-{{- with ((first .).Values.global).imageRegistry }}
+{{- with ((first .).Values.global).imageRegistry | default (index . 1) }}
 {{- $image = print (trimSuffix "/" .) "/" (regexReplaceAll "^([^/]*[.:][^/]*|localhost)/" $image "") }}
 {{- end }}
 {{- quote $image }}

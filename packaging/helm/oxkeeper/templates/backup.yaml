@@ -1,6 +1,7 @@
+{{- include "oxkeeper.loadValues" . -}}
 {{- /* Differs from the servers' selector, so that their services and disruption budget do not count this pod. */}}
 {{- define "oxkeeper.backupSelector" -}}
-app.kubernetes.io/name: {{ .Chart.Name }}-backup
+app.kubernetes.io/name: {{ include "oxkeeper.appName" . }}-backup
 app.kubernetes.io/instance: {{ quote .Release.Name }}
 {{- end }}
 
@@ -11,7 +12,7 @@ apiVersion: apps/v1
 kind: Deployment
 metadata:
   name: {{ $name }}
-  labels: {{- include "oxkeeper.labels" . | nindent 4 }}
+  {{- include "oxkeeper.metadata" (dict "root" .) | nindent 2 }}
 spec:
   # An archive has one writer.
   replicas: 1
@@ -20,7 +21,9 @@ spec:
     matchLabels: {{- include "oxkeeper.backupSelector" . | nindent 6 }}
   template:
     metadata:
-      labels: {{- include "oxkeeper.backupSelector" . | nindent 8 }}
+      labels:
+        {{- include "oxkeeper.backupSelector" . | nindent 8 }}
+        {{- with include "oxkeeper.commonLabels" . }}{{- . | nindent 8 }}{{- end }}
       annotations:
         checksum/config: {{ include "oxkeeper.checksum" . }}
     spec:
@@ -49,8 +52,7 @@ apiVersion: v1
 kind: PersistentVolumeClaim
 metadata:
   name: {{ $name }}
-  labels: {{- include "oxkeeper.labels" . | nindent 4 }}
-  annotations: {helm.sh/resource-policy: keep}
+  {{- include "oxkeeper.metadata" (dict "root" . "annotations" (dict "helm.sh/resource-policy" "keep")) | nindent 2 }}
 spec: {{- include "oxkeeper.claim" $persistence | nindent 2 }}
 {{- end }}
 {{- end }}

@@ -1,9 +1,10 @@
+{{- include "oxkeeper.loadValues" . -}}
 {{- if and .Values.disruptionBudget.enabled (gt (int .Values.replicaCount) 1) }}
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
   name: {{ include "oxkeeper.name" . }}
-  labels: {{- include "oxkeeper.labels" . | nindent 4 }}
+  {{- include "oxkeeper.metadata" (dict "root" .) | nindent 2 }}
 spec:
   maxUnavailable: {{ include "oxkeeper.maxUnavailable" . }}
   selector:

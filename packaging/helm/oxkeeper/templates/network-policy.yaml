@@ -1,9 +1,10 @@
+{{- include "oxkeeper.loadValues" . -}}
 {{- if (.Values.networkPolicy).enabled }}
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
   name: {{ include "oxkeeper.name" . }}
-  labels: {{- include "oxkeeper.labels" . | nindent 4 }}
+  {{- include "oxkeeper.metadata" (dict "root" .) | nindent 2 }}
 spec:
   podSelector:
     matchLabels: {{- include "oxkeeper.selector" . | nindent 6 }}

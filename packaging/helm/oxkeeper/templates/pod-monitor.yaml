@@ -1,11 +1,10 @@
+{{- include "oxkeeper.loadValues" . -}}
 {{- if .Values.metrics.podMonitor.enabled }}
 apiVersion: monitoring.coreos.com/v1
 kind: PodMonitor
 metadata:
   name: {{ include "oxkeeper.name" . }}
-  labels:
-    {{- include "oxkeeper.labels" . | nindent 4 }}
-    {{- with .Values.metrics.podMonitor.labels }}{{- toYaml . | nindent 4 }}{{- end }}
+  {{- include "oxkeeper.metadata" (dict "root" . "labels" .Values.metrics.podMonitor.labels) | nindent 2 }}
 spec:
   selector:
     matchLabels: {{- include "oxkeeper.selector" . | nindent 6 }}

@@ -1,3 +1,4 @@
+{{- include "oxkeeper.loadValues" . -}}
 {{- if (.Values.prometheus).enabled }}
 {{- $name := printf "%s-prometheus" (include "oxkeeper.name" .) }}
 # Includes servers that are not ready: their metrics say why.
@@ -5,9 +6,7 @@ apiVersion: v1
 kind: Service
 metadata:
   name: {{ $name }}
-  labels:
-    {{- include "oxkeeper.labels" . | nindent 4 }}
-    app.kubernetes.io/component: prometheus
+  {{- include "oxkeeper.metadata" (dict "root" . "labels" (dict "app.kubernetes.io/component" "prometheus")) | nindent 2 }}
 spec:
   clusterIP: None
   publishNotReadyAddresses: true
@@ -20,9 +19,7 @@ apiVersion: monitoring.coreos.com/v1
 kind: {{ . }}
 metadata:
   name: {{ $name }}
-  labels:
-    {{- include "oxkeeper.labels" $ | nindent 4 }}
-    {{- with $.Values.prometheus.labels }}{{- toYaml . | nindent 4 }}{{- end }}
+  {{- include "oxkeeper.metadata" (dict "root" $ "labels" $.Values.prometheus.labels) | nindent 2 }}
 spec:
   selector:
     matchLabels:

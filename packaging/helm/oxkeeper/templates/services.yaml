@@ -1,30 +1,45 @@
+{{- include "oxkeeper.loadValues" . -}}
 # For clients: only servers that are ready.
 apiVersion: v1
 kind: Service
 metadata:
   name: {{ include "oxkeeper.name" . }}
-  labels: {{- include "oxkeeper.labels" . | nindent 4 }}
-  {{- with .Values.service.annotations }}
-  annotations: {{- include "oxkeeper.strings" . | nindent 4 }}
-  {{- end }}
+  {{- include "oxkeeper.metadata" (dict "root" . "annotations" .Values.service.annotations) | nindent 2 }}
 spec:
   type: {{ .Values.service.type }}
   selector: {{- include "oxkeeper.selector" . | nindent 4 }}
   ports:
     {{- if include "oxkeeper.plain" . }}
-    - {name: client, port: {{ .Values.ports.client }}, targetPort: client}
+    - {name: client, port: {{ (.Values.service.ports).client | default .Values.ports.client }}, targetPort: client}
     {{- end }}
     {{- if include "oxkeeper.secure" . }}
-    - {name: secure-client, port: {{ .Values.ports.secureClient }}, targetPort: secure-client}
+    - {name: secure-client, port: {{ (.Values.service.ports).tls | default .Values.ports.secureClient }}, targetPort: secure-client}
     {{- end }}
 ---
 # For the servers among each other: they have to find each other before any is ready.
 apiVersion: v1
 kind: Service
 metadata:
-  name: {{ include "oxkeeper.name" . }}-servers
-  labels: {{- include "oxkeeper.labels" . | nindent 4 }}
-spec:
+  name: {{ include "oxkeeper.headlessName" . }}
+  {{- include "oxkeeper.metadata" (dict "root" . "annotations" (.Values.service.headless).annotations) | nindent 2 }}
+spec: {{- include "oxkeeper.headlessSpec" . }}
+
+{{- /* Parent charts connect to Bitnami's name for it, unless they already provide a service with that name. */}}
+{{- $alias := printf "%s-headless" (include "oxkeeper.name" .) }}
+{{- if and (include "oxkeeper.replacesBitnami" .) (not (.Values.service.headless).servicenameOverride) }}
+{{- $existing := lookup "v1" "Service" .Release.Namespace $alias }}
+{{- if or (not $existing) (dig "metadata" "annotations" "oxkeeper/alias-of" "" $existing) }}
+---
+apiVersion: v1
+kind: Service
+metadata:
+  name: {{ $alias }}
+  {{- include "oxkeeper.metadata" (dict "root" . "annotations" (dict "oxkeeper/alias-of" (include "oxkeeper.headlessName" .))) | nindent 2 }}
+spec: {{- include "oxkeeper.headlessSpec" . }}
+{{- end }}
+{{- end }}
+
+{{- define "oxkeeper.headlessSpec" }}
   clusterIP: None
   publishNotReadyAddresses: true
   selector: {{- include "oxkeeper.selector" . | nindent 4 }}
@@ -37,3 +52,4 @@ spec:
     {{- end }}
     - {name: quorum, port: {{ .Values.ports.quorum }}, targetPort: quorum}
     - {name: election, port: {{ .Values.ports.election }}, targetPort: election}
+{{- end }}

@@ -1,14 +1,14 @@
+{{- include "oxkeeper.loadValues" . -}}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   name: {{ include "oxkeeper.name" . }}
-  labels: {{- include "oxkeeper.labels" . | nindent 4 }}
-  annotations:
-    # Tells the next upgrade whether it restarts pods.
-    checksum/pod: {{ include "oxkeeper.podTemplate" . | sha256sum }}
+  {{- /* These tell the next upgrade whether it restarts pods, and whether it renames this ensemble or adds another. */}}
+  {{- $annotations := dict "checksum/pod" (include "oxkeeper.podTemplate" . | sha256sum) "oxkeeper/chart-path" (dir .Template.BasePath) }}
+  {{- include "oxkeeper.metadata" (dict "root" . "annotations" $annotations) | nindent 2 }}
 spec:
   replicas: {{ .Values.replicaCount }}
-  serviceName: {{ include "oxkeeper.name" . }}-servers
+  serviceName: {{ include "oxkeeper.headlessName" . }}
   # All at once: the first is ready only with a second one.
   podManagementPolicy: Parallel
   updateStrategy:
@@ -32,11 +32,21 @@ spec:
 {{- end }}
 {{- end }}
 
+{{- /* Takes a probe's values and the default timeout. */}}
+{{- define "oxkeeper.probeTiming" -}}
+{{- $probe := first . | default dict -}}
+timeoutSeconds: {{ $probe.timeoutSeconds | default (last .) }}
+{{- with omit $probe "timeoutSeconds" }}
+{{ toYaml . }}
+{{- end }}
+{{- end }}
+
 {{- define "oxkeeper.podTemplate" -}}
 metadata:
   labels:
     {{- include "oxkeeper.selector" . | nindent 4 }}
-    {{- with include "oxkeeper.strings" .Values.podLabels }}{{- . | nindent 4 }}{{- end }}
+    {{- $labels := mergeOverwrite (include "oxkeeper.commonLabels" . | fromYaml) (.Values.podLabels | default dict) }}
+    {{- with include "oxkeeper.strings" $labels }}{{- . | nindent 4 }}{{- end }}
   annotations:
     # A changed configuration restarts the servers, one at a time.
     checksum/config: {{ include "oxkeeper.checksum" . }}
@@ -48,7 +58,13 @@ spec:
   affinity:
     {{- if .Values.affinity }}
     {{- toYaml .Values.affinity | nindent 4 }}
-    {{- else }}
+    {{- else if eq (toString .Values.podAntiAffinityPreset) "hard" }}
+    podAntiAffinity:
+      requiredDuringSchedulingIgnoredDuringExecution:
+        - topologyKey: kubernetes.io/hostname
+          labelSelector:
+            matchLabels: {{- include "oxkeeper.selector" . | nindent 14 }}
+    {{- else if dig "podAntiAffinityPreset" "soft" .Values }}
     podAntiAffinity:
       preferredDuringSchedulingIgnoredDuringExecution:
         - weight: 100
@@ -57,6 +73,9 @@ spec:
             labelSelector:
               matchLabels: {{- include "oxkeeper.selector" . | nindent 16 }}
     {{- end }}
+  {{- with .Values.topologySpreadConstraints }}
+  topologySpreadConstraints: {{- tpl (toYaml .) $ | nindent 4 }}
+  {{- end }}
   {{- with .Values.initContainers }}
   initContainers: {{- tpl (toYaml .) $ | nindent 4 }}
   {{- end }}
@@ -85,16 +104,13 @@ spec:
       {{- with .Values.probes }}
       startupProbe:
         exec: {command: [oxkeeper, healthcheck, --live]}
-        timeoutSeconds: {{ .timeoutSeconds }}
-        {{- toYaml .startup | nindent 8 }}
+        {{- include "oxkeeper.probeTiming" (list .startup .timeoutSeconds) | nindent 8 }}
       livenessProbe:
         exec: {command: [oxkeeper, healthcheck, --live]}
-        timeoutSeconds: {{ .timeoutSeconds }}
-        {{- toYaml .liveness | nindent 8 }}
+        {{- include "oxkeeper.probeTiming" (list .liveness .timeoutSeconds) | nindent 8 }}
       readinessProbe:
         exec: {command: [oxkeeper, healthcheck, --ready]}
-        timeoutSeconds: {{ .timeoutSeconds }}
-        {{- toYaml .readiness | nindent 8 }}
+        {{- include "oxkeeper.probeTiming" (list .readiness .timeoutSeconds) | nindent 8 }}
       {{- end }}
       resources: {{- toYaml .Values.resources | nindent 8 }}
       volumeMounts:
@@ -108,7 +124,7 @@ spec:
         {{- include "oxkeeper.mounts" . | nindent 8 }}
     {{- if .Values.metrics.enabled }}
     - name: metrics
-      image: {{ include "oxkeeper.image" (list . .Values.metrics.image) }}
+      image: {{ include "oxkeeper.image" (list . "" .Values.metrics.image) }}
       args: ["-zk-hosts=127.0.0.1:{{ .Values.ports.client }}", "-listen=0.0.0.0:{{ .Values.metrics.port }}"]
       ports:
         - {name: metrics, containerPort: {{ .Values.metrics.port }}}

@@ -1,3 +1,4 @@
+{{- include "oxkeeper.loadValues" . -}}
 {{- /*
 Helm applies the ConfigMap before the StatefulSet. If the API server then refused the pod template, a restarted container would get a
 configuration that does not fit its volumes. This copy without replicas is refused first.
@@ -11,13 +12,11 @@ kind: StatefulSet
 metadata:
   # Helm deletes whatever has this name, so it must not be a likely name of another release.
   name: {{ include "oxkeeper.name" . }}-upgrade-hook
-  labels: {{- include "oxkeeper.labels" . | nindent 4 }}
-  annotations:
-    helm.sh/hook: pre-upgrade
-    helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded,hook-failed
+  {{- $hook := dict "helm.sh/hook" "pre-upgrade" "helm.sh/hook-delete-policy" "before-hook-creation,hook-succeeded,hook-failed" }}
+  {{- include "oxkeeper.metadata" (dict "root" . "annotations" $hook) | nindent 2 }}
 spec:
   replicas: 0
-  serviceName: {{ include "oxkeeper.name" . }}-servers
+  serviceName: {{ include "oxkeeper.headlessName" . }}
   selector:
     matchLabels: {{- toYaml $selector | nindent 6 }}
   template: {{- toYaml $template | nindent 4 }}
