@@ -177,7 +177,7 @@ pub(super) fn defer_to(mut plan: Plan, selector: &str, variables: &Variables) ->
 
 fn check_membership(variables: &Variables, data_dir: &Path) -> Result<(), String> {
     let servers = variables.or("ZOOKEEPER_SERVERS", "");
-    let is_malformed = |entry: &&str| entry.matches(':').count() < 2 || entry.contains([',', ' ', '\n', '=']);
+    let is_malformed = |entry: &&str| entry.matches(':').count() < 2 || entry.contains([',', ' ', '\n']);
     if let Some(entry) = entries(servers).find(is_malformed) {
         return Err(format!("ZOOKEEPER_SERVERS: expected host:port:port entries between semicolons, got '{entry}'"));
     }

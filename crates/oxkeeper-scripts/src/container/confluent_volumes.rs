@@ -6,11 +6,11 @@
 
 use super::files;
 use super::variables::Variables;
-use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 const DATA_DIR: &str = "/var/lib/zookeeper/data";
 const DATA_LOG_DIR: &str = "/var/lib/zookeeper/log";
+const MOUNTS: &str = "/proc/self/mounts";
 
 /// Returns `dataDir` and `dataLogDir`.
 pub(super) fn choose(variables: &Variables) -> Result<(PathBuf, PathBuf), String> {
@@ -47,7 +47,7 @@ fn choose_between(confluent: &Path, official: &Path, root: &Path) -> Result<Path
             official.display()
         )),
         (true, _) => Ok(confluent.to_owned()),
-        (false, false) if device(confluent) != device(root) => Ok(confluent.to_owned()),
+        (false, false) if is_on_volume(confluent, root)? => Ok(confluent.to_owned()),
         (false, _) => Ok(official.to_owned()),
     }
 }
@@ -56,7 +56,11 @@ fn has_data(dir: &Path) -> bool {
     dir.join("version-2").exists()
 }
 
-/// The file system that holds the directory, or would hold it.
-fn device(dir: &Path) -> Option<u64> {
-    dir.ancestors().find_map(|path| path.metadata().ok()).map(|metadata| metadata.dev())
+/// Device numbers would not tell, because a volume can be on the file system of the container's root.
+fn is_on_volume(dir: &Path, root: &Path) -> Result<bool, String> {
+    let mounts = std::fs::read(MOUNTS).map_err(|error| format!("{MOUNTS}: cannot list the volumes: {error}"))?;
+    let mounts = String::from_utf8_lossy(&mounts);
+
+    let mut mount_points = mounts.lines().filter_map(|line| line.split(' ').nth(1));
+    Ok(mount_points.any(|point| dir.starts_with(point) && !root.starts_with(point)))
 }
