@@ -62,6 +62,9 @@
 {{- if regexMatch (printf "^data-log-%s-[0-9]+$" $name) .metadata.name }}
 {{- $logs = true }}
 {{- else if regexMatch (printf "^data-%s-[0-9]+$" $name) .metadata.name }}
+{{- if and (not $.map) (eq (dig "metadata" "labels" "app.kubernetes.io/component" "" .) "zookeeper") }}
+{{- fail (printf "the claim %s has another chart's layout; see 'Migrate from Bitnami's chart' in docs/guide/kubernetes.md" .metadata.name) }}
+{{- end }}
 {{- $all = add1 $all }}{{ $ordinal := regexFind "[0-9]+$" .metadata.name | atoi }}
 {{- if lt $ordinal $voters }}{{ $missing = sub $missing 1 }}{{ end }}
 {{- if ge $ordinal (int $values.replicaCount) }}{{ $extra = add1 $extra }}{{ end }}
