@@ -44,6 +44,9 @@ pub use legacy::export;
 #[doc(hidden)]
 pub use signals::ignores_hangup;
 
+#[doc(hidden)]
+pub use incident::member_rows;
+
 use failure::{Failure, Outcome};
 use options::{Start, StartOptions};
 use output::Output;

@@ -207,7 +207,7 @@ pub fn server_path(client: &Client, path: &str) -> Result<String, Failure> {
     Ok(if path == "/" && !chroot.is_empty() { chroot.to_string() } else { format!("{chroot}{path}") })
 }
 
-fn parse(server: &str) -> Result<ConnectString, Failure> {
+pub(crate) fn parse(server: &str) -> Result<ConnectString, Failure> {
     server.parse().map_err(|error: ClientError| Failure::new(error.to_string()))
 }
 

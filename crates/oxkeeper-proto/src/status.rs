@@ -8,7 +8,7 @@ use crate::quorum::Packet;
 use oxkeeper_types::history::{
     CHECKPOINTS_MAX, DIRECTORIES_MAX, HistoryId, Identity, MemberStatus, Position, TERMS_MAX, Term, TermKind,
 };
-use oxkeeper_types::{Epoch, ServerId, Zxid};
+use oxkeeper_types::{Epoch, Millis, ServerId, Zxid};
 
 const MARKER: i32 = i32::from_be_bytes(*b"OXH1");
 /// In the place of a notification's state: a frame with only a status, which asks for one in return or does not.
@@ -85,7 +85,7 @@ pub fn of_handshake(packet: &Packet, bytes: &[u8]) -> Option<MemberStatus> {
 fn write(status: &MemberStatus, w: &mut Writer) {
     let MemberStatus { is_empty, is_degraded, is_trusted, can_abstain, has_served, is_serving, .. } = *status;
     let flags = [is_empty, is_degraded, is_trusted, can_abstain, has_served, is_serving, status.remembered.is_some()];
-    let flags = flags.iter().chain([&status.is_doubtful, &status.is_chosen, &true]);
+    let flags = flags.iter().chain([&status.is_doubtful, &status.is_chosen, &true, &true]);
     w.int(MARKER);
     w.int(flags.rev().fold(0, |bits, flag| bits << 1 | i32::from(*flag)));
     w.long(status.directory as i64);
@@ -114,6 +114,8 @@ fn write(status: &MemberStatus, w: &mut Writer) {
         w.long(voter.0);
         w.long(*directory as i64);
     }
+    w.long(status.last_write_time.unwrap_or_default().0);
+    w.int(status.node_count.unwrap_or(0) as i32);
 }
 
 /// A later release may append fields.
@@ -141,6 +143,10 @@ fn read(r: &mut Reader) -> Option<MemberStatus> {
         (status.last_logged, status.last_change) = (Zxid(r.long().ok()?), Zxid(r.long().ok()?));
         let directories = read_list(r, DIRECTORIES_MAX, |r| Some((ServerId(r.long().ok()?), r.long().ok()? as u64)))?;
         status.directories = directories.into_iter().collect();
+    }
+    if flag(10) {
+        status.last_write_time = Some(Millis(r.long().ok()?)).filter(|time| time.0 != 0);
+        status.node_count = Some(r.int().ok()? as u32).filter(|count| *count != 0);
     }
     Some(status)
 }
@@ -192,6 +198,8 @@ mod tests {
         (status.identity, status.next) = (Some(identity), Some(Identity { confirmed: false, ..identity }));
         (status.remembered, status.has_served, status.committed) = (Some(0), true, Zxid(8));
         status.oldest_node = Some((Zxid(2), 6));
+        status.last_write_time = Some(Millis(12));
+        status.node_count = Some(13);
         (status.last_logged, status.last_change, status.is_chosen) = (Zxid(11), Zxid(7), true);
         status.directories = (0..DIRECTORIES_MAX as i64).map(|id| (ServerId(id), 3)).collect();
         status.checkpoints = vec![position; CHECKPOINTS_MAX];
@@ -220,6 +228,8 @@ mod tests {
     fn a_handshake_with_six_voters_fits_into_one_kib() {
         let mut status = largest();
         status.directories.retain(|voter, _| voter.0 < 6);
+        // Only release 0.1.1 sends this.
+        status.next = None;
         let info =
             LearnerInfo { server: Some(ServerId(2)), protocol_version: LEARNER_PROTOCOL, config_version: Zxid(1) };
         let (packet, mut bytes) = (Packet::FollowerInfo { accepted_epoch: Epoch(4), info }, Vec::new());
@@ -239,6 +249,20 @@ mod tests {
         assert_eq!(of_notification(&extended[4..]), Some(largest()));
         assert_eq!(read_frame(&extended[4..]), None);
         assert!((4..extended.len()).all(|end| of_notification(&extended[4..end]).is_none()));
+    }
+
+    #[test]
+    fn a_status_of_an_older_release_ends_after_the_directories() {
+        let mut bytes = Vec::new();
+        write(&largest(), &mut Writer::new(&mut bytes));
+        bytes.truncate(bytes.len() - 12);
+        // Flag 10.
+        bytes[6] &= !0x04;
+
+        let mut expected = largest();
+        expected.last_write_time = None;
+        expected.node_count = None;
+        assert_eq!(read(&mut Reader::unbounded(&bytes)), Some(expected));
     }
 
     #[test]

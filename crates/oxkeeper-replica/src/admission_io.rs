@@ -2,7 +2,7 @@
 
 use oxkeeper_types::history::tail::Tail;
 use oxkeeper_types::history::{Identity, MemberStatus, Term};
-use oxkeeper_types::{Epoch, ServerId, Zxid};
+use oxkeeper_types::{Epoch, Millis, ServerId, Zxid};
 use oxkeeper_zab::LinkId;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -21,6 +21,8 @@ pub struct Record {
     pub unverified_after: Option<Zxid>,
     pub is_trusted: bool,
     pub is_chosen: bool,
+    /// With `is_chosen`: the wall clock at that decision, unless an older release stored it.
+    pub chosen_at: Option<Millis>,
 }
 
 /// What recovery has found.

@@ -72,7 +72,7 @@ pub enum StorageError {
     /// The epoch files show that this server had data.
     #[error(
         "there is neither a snapshot in {snapshots} nor a log in {logs}, but {path} shows that this server had data. \
-         Restore the files, or remove the version-2 directories to start empty", path = path.display(), snapshots = snapshots.display(),
+         Check the volumes. {RESTORE_ADVICE}", path = path.display(), snapshots = snapshots.display(),
          logs = logs.display())]
     LostHistory { path: PathBuf, snapshots: PathBuf, logs: PathBuf },
     /// An epoch file contradicts [`crate::last_synced`].
@@ -90,7 +90,7 @@ pub enum StorageError {
     /// The server is marked as degraded, and has no peers that could repair it.
     #[error(
         "{path}: this server lost data and its ensemble has not repaired it: {why}. It may lack acknowledged writes. \
-         To start anyway, remove {path}", path = path.display())]
+         {RESTORE_ADVICE}. To start without those writes, remove {path}", path = path.display())]
     Wounded { path: PathBuf, why: String },
     #[error(
         "cannot accept data loss after {accepted}: the last recoverable transaction is {last}. Nothing was changed. \
@@ -118,8 +118,8 @@ pub struct Damage {
     pub advice: &'static str,
 }
 
-const RESTORE_ADVICE: &str = "Restore a backup or, if the rest of the ensemble is healthy, run \
-    `oxkeeper resolve --discard ZOO_CFG` so that this server resyncs";
+const RESTORE_ADVICE: &str = "If the rest of the ensemble is healthy, run `oxkeeper resolve --discard ZOO_CFG` so that \
+    this server resyncs. Otherwise restore a backup";
 /// What to do about a damaged log.
 pub const LOG_ADVICE: &str = "If the rest of the ensemble is healthy, run `oxkeeper resolve --discard ZOO_CFG` so that \
     this server resyncs. Otherwise run `oxkeeper verify ZOO_CFG` to see what can be recovered (docs/guide/recovery.md)";
@@ -127,8 +127,8 @@ pub const LOG_ADVICE: &str = "If the rest of the ensemble is healthy, run `oxkee
 pub const SNAPSHOT_ADVICE: &str = "The server falls back to an older snapshot and the logs after it, if they exist. \
     Remove the file once the server is up";
 /// What to do about a gap between transactions.
-pub const GAP_ADVICE: &str = "A log file or a snapshot is missing. Restore a backup or, if the rest of the ensemble \
-    is healthy, run `oxkeeper resolve --discard ZOO_CFG` so that this server resyncs";
+pub const GAP_ADVICE: &str = "A log file or a snapshot is missing. If the rest of the ensemble is healthy, run \
+    `oxkeeper resolve --discard ZOO_CFG` so that this server resyncs. Otherwise restore a backup";
 
 impl StorageError {
     pub fn io(action: &'static str, path: &Path, source: io::Error) -> StorageError {

@@ -7,7 +7,7 @@ use crate::content::Modified;
 use crate::digest::ContentCrc;
 use crate::node::{Extension, NodeId};
 use crate::tree::{NewNode, Tree};
-use oxkeeper_proto::txn::{Txn, TxnEntry, TxnHeader};
+use oxkeeper_proto::txn::{Txn, TxnEntry, TxnHeader, is_node_write};
 use oxkeeper_types::node::{CONTAINER_OWNER, TTL_MS_MAX};
 use oxkeeper_types::{Acl, AclList, ErrorCode, Millis, OpCode, Owner, SessionId, Stat, StatPersisted, Zxid, path};
 
@@ -57,6 +57,9 @@ impl Tree {
         let (zxid, mut applied) = (entry.header.zxid, Applied::new(entry.header.zxid, entry.txn.op()));
         let mut context = Context { header: &entry.header, hints: hints.iter(), on_change };
         self.apply_txn(&entry.txn, &mut context, &mut applied);
+        if is_node_write(applied.op) {
+            self.last_write_time = Some(Millis(entry.header.time));
+        }
         // Updated last, because one zxid covers a whole multi.
         self.last_processed = self.last_processed.max(zxid);
         applied.digest = self.digest.after_txn(zxid, entry.digest.map(|d| (d.version, d.tree_digest)));

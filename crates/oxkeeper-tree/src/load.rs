@@ -4,11 +4,12 @@
 //! Input may arrive in chunks of any size. File headers, seals and trailers are the caller's concern.
 
 use crate::acl_cache::OPEN;
+use crate::digest::is_digested;
 use crate::node::{AclIndex, NodeId};
 use crate::tree::{NewNode, Tree, TreeOptions};
 use hashbrown::HashMap;
 use oxkeeper_proto::jute::{DecodeError, Reader, read_acl_list, read_stat_persisted};
-use oxkeeper_types::{Acl, Id, Millis, Owner, Perms, SessionId, StatPersisted};
+use oxkeeper_types::{Acl, Id, Millis, Owner, Perms, SessionId, StatPersisted, Zxid};
 
 /// A snapshot that cannot be loaded: where, and why.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
@@ -75,6 +76,7 @@ pub struct ImageLoader {
     acls: HashMap<i64, AclIndex, foldhash::fast::FixedState>,
     acls_missing: usize,
     longest: (String, usize),
+    newest_mzxid: Zxid,
     /// The last parent's path and id, since siblings are usually adjacent.
     parent_path: String,
     parent: NodeId,
@@ -105,6 +107,7 @@ impl ImageLoader {
             acls: HashMap::with_hasher(foldhash::fast::FixedState::with_seed(options.hash_seed)),
             acls_missing: 0,
             longest: Default::default(),
+            newest_mzxid: Zxid::ZERO,
             parent_path: String::new(),
             parent: NodeId::NONE,
             last_path: String::new(),
@@ -216,6 +219,11 @@ impl ImageLoader {
             return Err(LoadErrorKind::UnknownOwner { path: path.into_owned(), raw: stat.ephemeral_owner });
         }
         self.insert(&path, data, acl, stat)?;
+        // Each server stamps `/zookeeper/config` itself, whenever it starts.
+        if stat.mzxid > self.newest_mzxid && is_digested(&path) {
+            self.newest_mzxid = stat.mzxid;
+            self.tree.last_write_time = Some(Millis(stat.mtime));
+        }
         self.last_path.clear();
         self.last_path.push_str(&path);
         let bytes = data.map_or(0, <[u8]>::len);

@@ -5,7 +5,7 @@ use crate::node::{Extension, NodeId, Record};
 use crate::sessions::Sessions;
 use crate::tree::{Tree, TreeOptions};
 use oxkeeper_proto::splice::SharedBytes;
-use oxkeeper_types::{AclList, Owner, Stat, StatPersisted, Zxid};
+use oxkeeper_types::{AclList, Millis, Owner, Stat, StatPersisted, Zxid};
 
 /// A node as it is now.
 #[derive(Clone, Copy)]
@@ -159,6 +159,11 @@ impl Tree {
     /// No later transaction has changed a node that the digest covers. Opening a session, for example, changes none.
     pub fn last_change(&self) -> Zxid {
         self.digest.changed.0
+    }
+    /// The leader's wall clock at the last write. A snapshot keeps only the times of its nodes' creates and updates.
+    #[doc(hidden)]
+    pub fn last_write_time(&self) -> Option<Millis> {
+        self.last_write_time
     }
     /// The digests at every 128th zxid, the last 1024 of them, oldest first.
     pub fn digest_log(&self) -> impl Iterator<Item = (Zxid, u64)> + '_ {

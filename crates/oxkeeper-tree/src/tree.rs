@@ -17,7 +17,7 @@ use crate::sessions::Sessions;
 use crate::slab::Slab;
 use crate::view::{Undo, ViewId};
 use oxkeeper_types::node::OwnerRules;
-use oxkeeper_types::{Acl, Id, Owner, Perms, SessionId, StatPersisted, Zxid, path};
+use oxkeeper_types::{Acl, Id, Millis, Owner, Perms, SessionId, StatPersisted, Zxid, path};
 use std::num::NonZeroU32;
 
 /// The server settings that affect a tree.
@@ -56,6 +56,7 @@ pub struct Tree {
     /// The number of the current [`ViewId`].
     pub(crate) generation: u64,
     pub(crate) last_processed: Zxid,
+    pub(crate) last_write_time: Option<Millis>,
     /// Sum of path lengths, in UTF-16 units as Java counts, and data lengths.
     pub(crate) data_size: i64,
     /// The allocations of all names and data.
@@ -118,6 +119,7 @@ impl Tree {
             views: Vec::new(),
             generation: 0,
             last_processed: Zxid::ZERO,
+            last_write_time: None,
             data_size: 0,
             content_bytes: 0,
             options,

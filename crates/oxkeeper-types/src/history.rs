@@ -2,8 +2,10 @@
 
 pub mod audit;
 pub mod tail;
+#[doc(hidden)]
+pub mod text;
 
-use crate::{Epoch, ServerId, Zxid};
+use crate::{Epoch, Millis, ServerId, Zxid};
 use std::collections::BTreeMap;
 use std::fmt;
 use std::str::FromStr;
@@ -158,6 +160,10 @@ pub struct MemberStatus {
     pub last_logged: Zxid,
     /// No later transaction has changed a node.
     pub last_change: Zxid,
+    /// The leader's wall clock at the last write in its log. Degraded members and older releases report none.
+    pub last_write_time: Option<Millis>,
+    /// Degraded members and older releases report none.
+    pub node_count: Option<u32>,
     /// The last transaction that the member knows to be committed.
     pub committed: Zxid,
     /// The zxid and time at which its oldest top-level node was created. A copy of its files has the same.
@@ -196,6 +202,8 @@ impl MemberStatus {
             position,
             last_logged: position.zxid,
             last_change: position.zxid,
+            last_write_time: None,
+            node_count: None,
             committed: Zxid::ZERO,
             oldest_node: None,
             checkpoints: Vec::new(),

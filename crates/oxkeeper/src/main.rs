@@ -12,6 +12,7 @@ mod healthcheck;
 #[cfg(target_os = "linux")]
 mod huge_pages;
 mod logging;
+mod members;
 mod names;
 mod quickstart;
 mod resolve;

@@ -76,10 +76,10 @@ pub fn descriptions() -> [Command; 9] {
             .arg(arg!(<SOURCE> "A data directory or a zoo.cfg; its server may be running"))
             .arg(arg!(--json "Print the report as JSON"))
             .arg(log_dir())
-            .arg(arg!(--"accept-data-loss-after" <ZXID> "Repair: set aside all data after ZXID"))
+            .arg(arg!(--"accept-data-loss-after" <ZXID> "Set aside all data after ZXID; prefer `oxkeeper resolve`"))
             .after_help(
                 "Exit status:\n  0  healthy\n  1  warnings, or damage that the server or its ensemble can repair\n  \
-                 2  data is corrupt or missing\n  3  nothing to check, or a usage error\n\n\
+                 2  the server would refuse to start\n  3  nothing to check, or a usage error\n\n\
                  Example:\n  oxkeeper verify /etc/oxkeeper/zoo.cfg",
             ),
         tool("hash", "Compare the data of servers and backups by hash")

@@ -14,6 +14,12 @@ const SUPER: &str = "digest super:test";
 fn ensemble(name: &str) -> (Trio, Vec<u16>) {
     let ports = free_ports(3);
     let mut trio = Trio::new(name, |id, text, trio| {
+        let with_port = |text: String, id| {
+            let member = trio.member(id);
+            text.replace(&member, &format!("{member};127.0.0.1:{}", trio.port(id)))
+        };
+        let text = (1..=3).fold(text, with_port);
+
         format!(
             "{text}dataLogDir={}/txnlog{id}\nadmin.enableServer=true\nadmin.serverAddress=127.0.0.1\nadmin.serverPort={}\n\
              DigestAuthenticationProvider.superDigest=super:D/InIHSb7yEEbrWz8b9l71RjZJU=\n",
@@ -61,6 +67,108 @@ fn post(port: u16, query: &str, login: &str) -> u16 {
     write!(socket, "POST /commands/resolve?{query} HTTP/1.0\r\nAuthorization: {login}\r\n\r\n").unwrap();
     socket.read_to_string(&mut text).unwrap();
     between(&text, " ", ' ').parse().unwrap()
+}
+
+/// The exit status, and both output streams.
+fn run(dir: &Path, command: &str) -> (Option<i32>, String) {
+    let output = try_sh(dir, &format!("oxkeeper {command} 2>&1"));
+    (output.status.code(), String::from_utf8(output.stdout).unwrap())
+}
+
+#[track_caller]
+fn assert_prints(dir: &Path, command: &str, status: i32, in_order: &[&str]) {
+    let (code, text) = run(dir, command);
+    let rest = in_order.iter().try_fold(text.as_str(), |rest, part| Some(rest.split_once(part)?.1));
+
+    assert!(code == Some(status) && rest.is_some(), "{command} exits with {code:?}: {text}");
+}
+
+/// Creates a node while server 1 is stopped.
+fn write_on_the_others(trio: &Trio, path: &str) {
+    trio.client(trio.wait_for_leader(2).0).create(path, b"", CreateMode::Persistent).unwrap();
+}
+
+#[test]
+fn one_corrupt_log_never_rolls_back_the_ensemble() {
+    let (mut trio, _) = ensemble("resolve-corrupt");
+    trio.kill(1);
+    trio.wait_for_leader(2);
+    sh(trio.dir(), "LC_ALL=C sed -i 's|/a|XX|' txnlog1/version-2/log.*");
+
+    let keep = format!("resolve --keep {}", last_zxid(&trio, 1));
+    for source in ["zoo1.cfg", "--log-dir txnlog1 data1"] {
+        assert_prints(trio.dir(), &format!("verify {source}"), 1, &["Start the server", "Only if no other", &keep]);
+    }
+
+    let refused = ["server 2 is serving: 6 nodes", "Nothing was changed", "Start this server"];
+    assert_prints(trio.dir(), &format!("{keep} zoo1.cfg"), 1, &refused);
+    sh(trio.dir(), "sed 's/;.*//' zoo1.cfg >no-client-ports.cfg");
+    assert_prints(trio.dir(), &format!("{keep} no-client-ports.cfg"), 1, &["may be serving"]);
+    assert!(!is_chosen(&trio, 1));
+
+    assert_prints(trio.dir(), &format!("{keep} --force zoo1.cfg"), 0, &["warning: the other servers are serving"]);
+    assert_prints(trio.dir(), "check zoo1.cfg", 1, &["is pending since", "--discard", "NO-GO"]);
+    assert_prints(trio.dir(), "verify zoo1.cfg", 1, &["is pending since", "zoo1.cfg`"]);
+    assert_prints(trio.dir(), "verify --json zoo1.cfg", 1, &["pending_decision"]);
+
+    write_on_the_others(&trio, "/b");
+    trio.stop();
+    start_alone(&mut trio, 1);
+    let status = format!("cli --server 127.0.0.1:{} status", trio.port(1));
+    eventually("status shows the decision", || run(trio.dir(), &status).1.contains("is pending since"));
+
+    trio.start_again(2);
+    trio.wait_for_leader(2);
+    (1..=2).for_each(|id| assert_eq!(nodes(&trio.client(id)), ["/a", "/b"]));
+    trio.wait_for_log(1, "has lapsed, because server 2 has a write");
+    eventually("the decision is removed", || !is_chosen(&trio, 1));
+}
+
+#[test]
+fn a_decision_shows_and_gives_up_the_writes_before_it() {
+    let (mut trio, _) = ensemble("resolve-rollback");
+    trio.kill(1);
+    write_on_the_others(&trio, "/b");
+    trio.stop();
+    start_alone(&mut trio, 2);
+
+    let keep = format!("resolve --keep {} zoo1.cfg", last_zxid(&trio, 1));
+    let dry_run = format!("{keep} --dry-run");
+    eventually("server 2 reports its data", || run(trio.dir(), &dry_run).1.contains("(7 nodes, last write 2"));
+    assert!(!is_chosen(&trio, 1));
+
+    assert_prints(trio.dir(), &keep, 0, &["server 3 is unreachable", "server 2 has transactions up to", "kept"]);
+    trio.start_again(1);
+    trio.wait_for_leader(2);
+    assert_eq!(nodes(&trio.client(2)), ["/a"]);
+}
+
+#[test]
+fn a_server_that_stays_out_is_not_kept_while_the_others_serve() {
+    let (mut trio, ports) = ensemble("resolve-excluded");
+    eventually("it has an identity", || try_sh(&trio.data(1), "grep confirmed=true */.history").status.success());
+    trio.stop();
+    sh(trio.dir(), "rm -r data[23]/version-2 txnlog[23]/version-2");
+    (2..=3).for_each(|id| trio.start_again(id));
+    write_on_the_others(&trio, "/b");
+    start_alone(&mut trio, 1);
+    trio.wait_for_log(1, "(6 nodes, last write 2");
+
+    let last = last_zxid(&trio, 1);
+    assert_eq!(post(ports[0], &format!("keep={last}"), SUPER), 409);
+    assert_prints(trio.dir(), &format!("resolve --keep {last} zoo1.cfg"), 1, &["the other servers are serving"]);
+}
+
+#[test]
+fn verify_reports_no_loss_if_only_a_limit_is_too_low() {
+    let scratch = Scratch::new("resolve-limit");
+    let running = Single::start(&scratch.config(""));
+    running.client().create("/a", vec![0; 100_000], CreateMode::Persistent).unwrap();
+    drop(running);
+
+    scratch.config("jute.maxbuffer=4096");
+    assert_prints(&scratch.0, "verify zoo.cfg", 2, &["nothing is lost", "\nmisconfigured: "]);
+    assert_prints(&scratch.0, "verify --json zoo.cfg", 2, &["\"misconfigured\": true"]);
 }
 
 #[test]

@@ -7,9 +7,9 @@ use crate::arguments::Arguments;
 use crate::failure::{EXIT_PARTIAL, Failure, Outcome};
 use crate::place;
 use crate::printer::Printer;
-use crate::shell::Shell;
+use crate::shell::{Shell, parse};
 use crate::signals::Signals;
-use oxkeeper_client::{Client, ClientError, OpCode, SessionState, call};
+use oxkeeper_client::{Builder, Client, ClientError, OpCode, SessionState, call};
 use oxkeeper_export::time::{Since, time_text};
 use oxkeeper_proto::extension::command::IncidentQuery;
 use serde_json::Value;
@@ -116,6 +116,16 @@ impl Query {
             scan = Some(id.to_owned());
         }
     }
+}
+
+/// The rows of `status` for all members, if `server` reports them. It needs no quorum.
+pub async fn member_rows(builder: Builder, server: &str) -> Option<Vec<Value>> {
+    let (session, password) = IncidentQuery::SESSIONLESS;
+    let client = builder.resume(session, password).impatient().start(&parse(server).ok()?).ok()?;
+    let result = timeout(SESSIONLESS_TIMEOUT, Query::new("status").exchange(&client)).await;
+    client.abandon();
+
+    result.ok()?.ok()?["rows"].as_array().cloned()
 }
 
 fn checked(result: Value) -> Result<Value, Failure> {

@@ -203,6 +203,26 @@ pub fn is_refusal(bytes: &[u8]) -> bool {
     bytes.get(28..32) == Some(&OpCode::Error.number().to_be_bytes())
 }
 
+/// Whether a transaction of this type writes to nodes, unlike the start or end of a session and a refusal.
+#[doc(hidden)]
+#[inline]
+pub fn is_node_write(op: OpCode) -> bool {
+    !matches!(op, OpCode::CreateSession | OpCode::CloseSession | OpCode::Error)
+}
+
+/// The time of an encoded transaction, if it [`is_node_write`].
+#[doc(hidden)]
+#[inline]
+pub fn write_time(bytes: &[u8]) -> Option<i64> {
+    const TIME_OFFSET: usize = 20;
+
+    let mut r = Reader::unbounded(bytes.get(TIME_OFFSET..)?);
+    let time = r.long().ok()?;
+    let op = OpCode::from_number(r.int().ok()?)?;
+
+    is_node_write(op).then_some(time)
+}
+
 /// The membership that an encoded reconfig transaction proposes. `None` for other or undecodable transactions.
 pub fn proposed_members(bytes: &Bytes) -> Option<String> {
     if bytes.get(28..32) != Some(&OpCode::Reconfig.number().to_be_bytes()) {

@@ -3,19 +3,9 @@
 use super::lineage::{Relation, faces_standalone, may_join, rank, relation};
 use super::verdict::{Evidence, Servers, Verdict};
 use oxkeeper_types::history::MemberStatus;
+use oxkeeper_types::history::text::describe;
 use oxkeeper_types::{ServerId, Zxid};
 use oxkeeper_zab::Participation::Abstainer;
-
-pub(super) fn describe(status: &MemberStatus) -> String {
-    let history =
-        status.identity.map_or("a history without an ID".to_owned(), |identity| format!("history {}", identity.id));
-    let content = match status.last_logged {
-        Zxid::NONE => "damaged files".to_owned(),
-        _ if status.is_empty => "no nodes".to_owned(),
-        zxid => format!("zxid {zxid}"),
-    };
-    format!("{history} ({content}, epoch {})", status.current_epoch.0)
-}
 
 fn list(servers: &Servers) -> String {
     let ids: Vec<_> = servers.iter().map(|id| id.0.to_string()).collect();
@@ -49,7 +39,7 @@ pub(super) fn advise(
         let keep = keep(own.last_logged);
         return Some(Advice::OtherHistory(format!(
             "{}. A quorum serves the other history, so this server stays out. {unchanged}. {discard}. To serve it \
-             instead, stop the other servers, run {keep} and start them again",
+             instead and lose the quorum's writes, stop the other servers, run {keep} and start them again",
             both(other)
         )));
     }
@@ -78,7 +68,8 @@ pub(super) fn advise(
     // It has not restarted by itself.
     if let Some(best) = verdict.resumes {
         return Some(Advice::Waiting(format!(
-            "server {} has the most data, but less than it had synced. Check its volumes, or run {} there",
+            "server {} has the most data, but less than it had synced. Check its volumes. If the rest is lost for \
+             good, run {} there",
             best.0,
             keep(statuses[&best].last_logged)
         )));
@@ -91,7 +82,8 @@ pub(super) fn advise(
     }
     if let Some(other) = forked.first() {
         return Some(Advice::OtherHistory(format!(
-            "{}. The two have forked. {unchanged}. To serve this server's data, run {}. {discard}",
+            "{}. The two have forked. {unchanged}, and start every voter. {discard}. To serve it instead and lose \
+             the other history's writes, run {}",
             both(other),
             keep(own.last_logged)
         )));

@@ -1,6 +1,5 @@
 //! Records the peers' statuses, and keeps the notifications and handshakes that the verdict excludes away from Zab.
 
-use super::advice::describe;
 use super::joining::{self, Plan};
 use super::lineage::{Relation, is_other_cluster, may_join, relation};
 use super::{Admission, POLL_MAX};
@@ -11,6 +10,7 @@ use oxkeeper_proto::quorum::Packet;
 use oxkeeper_tree::content_proof::{is_pristine, oldest_node};
 use oxkeeper_types::history::MemberStatus;
 use oxkeeper_types::history::audit::{agrees, positions};
+use oxkeeper_types::history::text::describe;
 use oxkeeper_types::{Epoch, Millis, ServerId, Zxid};
 use oxkeeper_zab::Participation::{Abstainer, Candidate, Supporter};
 use oxkeeper_zab::{Event, Input, LinkId, Zab};

@@ -6,13 +6,14 @@
 
 use super::verdict::Servers;
 use crate::admission_io::{Action, AdmissionEffects, AdmissionSetup, Record, Retention, Store, When};
+use oxkeeper_proto::txn::write_time;
 use oxkeeper_tree::Tree;
 use oxkeeper_tree::content_proof::{is_pristine, oldest_node};
 use oxkeeper_types::history::tail::{Tail, tail};
 use oxkeeper_types::history::{
     CHECKPOINTS_MAX, HistoryId, Identity, MemberStatus, Position, TERMS_MAX, Term, TermKind, mix,
 };
-use oxkeeper_types::{Epoch, ServerId, Zxid};
+use oxkeeper_types::{Epoch, Millis, ServerId, Zxid};
 use std::collections::BTreeMap;
 
 /// What the leader of `epoch` has announced.
@@ -59,6 +60,8 @@ pub(super) struct Ledger {
     pub has_served: bool,
     /// Kept until a repair completes, so that an interrupted one does not make the files count as corrupt.
     pub rolled_back_to: Option<Zxid>,
+    /// The time of the last write that this process has logged. It may be committed, although the tree lacks it.
+    logged_write_time: Option<Millis>,
     has_no_files: bool,
     offer: Option<Offer>,
     seed: u64,
@@ -84,6 +87,7 @@ impl Ledger {
             has_served: false,
             rolled_back_to: setup.rolled_back_to,
             has_no_files: setup.has_no_files,
+            logged_write_time: None,
             offer: None,
             seed: setup.seed,
         }
@@ -112,10 +116,19 @@ impl Ledger {
         status.is_empty = last <= applied && is_pristine(tree);
         status.last_change = if last > applied { last } else { tree.last_change().min(last) };
         (status.last_logged, status.committed) = (last, self.committed.min(last));
+        status.last_write_time = self.logged_write_time.or(tree.last_write_time());
+        status.node_count = tree.node_count().try_into().ok();
         status.terms.clone_from(&record.terms);
         status.checkpoints = checkpoints_of(tree).collect();
         status.checkpoints.drain(..status.checkpoints.len().saturating_sub(CHECKPOINTS_MAX));
         status
+    }
+
+    #[inline]
+    pub fn on_append(&mut self, txn: &[u8]) {
+        if let Some(time) = write_time(txn) {
+            self.logged_write_time = Some(Millis(time));
+        }
     }
 
     pub fn store(&mut self, when: When, marker: Option<String>, effects: &mut AdmissionEffects) {
@@ -191,6 +204,7 @@ impl Ledger {
         let (retention, replaces) =
             self.offer.as_ref().map(|offer| (offer.retention, offer.replaces)).unwrap_or_default();
         (self.committed, self.record.committed) = (self.committed.min(last), self.record.committed.min(last));
+        self.logged_write_time = None;
         if replaces {
             // After a crash, the leader's data must not look like the history that it has replaced.
             (self.record.identity, self.record.terms, self.record.is_chosen) = Default::default();

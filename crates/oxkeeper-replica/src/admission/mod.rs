@@ -7,6 +7,7 @@
 //! |---|---|
 //! | `lineage` | Compares two histories |
 //! | `verdict` | The rule: which voters take part in an election, given all statuses |
+//! | `decision` | When the operator's choice of this history lapses |
 //! | `joining` | Whether a learner follows its leader, and whether it needs a snapshot |
 //! | `gate` | Applies the verdict to notifications and handshakes |
 //! | `ledger` | This server's own record and status |
@@ -16,6 +17,7 @@
 
 mod advice;
 mod audit;
+mod decision;
 mod gate;
 mod joining;
 mod judged;
@@ -39,6 +41,7 @@ use ledger::{Company, Ledger};
 use lineage::Relation;
 use oxkeeper_proto::quorum::Packet;
 use oxkeeper_types::history::MemberStatus;
+use oxkeeper_types::history::text::pending_decision;
 use oxkeeper_types::persist::Persist;
 use oxkeeper_types::{Epoch, Millis, ServerId};
 use oxkeeper_zab::{Event, LinkId, Output, RoleChange, Zab};
@@ -156,7 +159,7 @@ impl Admission {
             Output::Send { link, packet } if oxkeeper_proto::status::is_handshake(packet) => {
                 self.on_handshake_sent(cx, zab, *link, packet)
             }
-            Output::Persist(Persist::Append { .. }) => {}
+            Output::Persist(Persist::Append { txn, .. }) => self.ledger.on_append(txn),
             Output::Persist(request) => self.on_persist(cx, zab, request),
             Output::Role(role) => self.on_role(cx, zab, *role),
             _ => {}
@@ -265,6 +268,7 @@ impl Admission {
         self.is_due = false;
         self.peers.retain(|_, peer| peer.expires.is_none_or(|at| now < at));
         self.ledger.rolled_back_to.take_if(|_| !zab.is_degraded());
+        self.review_decision(cx, zab);
         let mut own = self.status(cx, zab);
         let mut condition = self.review_verdict(cx, zab, &own);
         let mut polled = Servers::new();
@@ -324,9 +328,8 @@ impl Admission {
 
         let advice =
             if self.is_serving { None } else { advice::advise(self.me, own, &evidence, &verdict, &self.config_file) };
-        let serving = evidence.statuses.iter().filter(|(_, status)| status.is_serving).map(|(id, _)| *id);
-        // A decision that cannot take effect now must not depose that quorum at its next election.
-        self.ledger.record.is_chosen &= !quorums.contains(&serving.collect());
+        let pending = || Advice::Waiting(pending_decision(self.ledger.record.chosen_at, &self.config_file));
+        let advice = advice.or_else(|| (own.is_chosen && self.leader.is_none()).then(pending));
 
         let actions = &mut cx.signals.admission.actions;
         if verdict != self.verdict {

@@ -8,10 +8,12 @@ use crate::admission_io::{AdmissionEvent, AdmissionSetup};
 use crate::step::Step;
 use crate::{Effects, Now};
 use oxkeeper_proto::election::{Notification, PeerState};
+use oxkeeper_proto::txn::{Txn, TxnEntry, TxnHeader};
 use oxkeeper_tree::Tree;
 use oxkeeper_types::ensemble::{Ensemble, MemberRules};
 use oxkeeper_types::history::{HistoryId, Identity, MemberStatus, Position, Term, TermKind};
-use oxkeeper_types::{Epoch, Millis, ServerId, Zxid};
+use oxkeeper_types::persist::Persist;
+use oxkeeper_types::{Epoch, Millis, OpCode, ServerId, SessionId, Zxid};
 use oxkeeper_zab::Participation::{self, Abstainer, Candidate, Supporter};
 use oxkeeper_zab::{Durable, Input, Output, RoleChange, Zab, ZabOptions};
 
@@ -192,11 +194,11 @@ fn an_uncommitted_first_node_loses_to_a_later_epoch_of_zookeeper() {
     assert_eq!(relation(&stale, &later), Relation::Ahead, "an ensemble that began on empty volumes");
 }
 
-#[test]
-fn a_learner_that_missed_an_election_hears_of_the_new_leader() {
+/// Server 2 of three.
+fn zab_at(last: Zxid) -> Zab {
     let lines = "server.1=a:1:2\nserver.2=b:1:2\nserver.3=c:1:2";
     let members = Ensemble::from_text(lines, MemberRules { multi_address: false }).unwrap();
-    let (epoch, last) = (Epoch(1), zxid(1, 5));
+    let epoch = last.epoch();
     let durable = Durable {
         accepted_epoch: epoch,
         current_epoch: epoch,
@@ -205,7 +207,13 @@ fn a_learner_that_missed_an_election_hears_of_the_new_leader() {
         recent: Vec::new(),
         recent_after: last,
     };
-    let zab = Zab::new(ZabOptions::new(ServerId(2), members), durable, Millis(0));
+    Zab::new(ZabOptions::new(ServerId(2), members), durable, Millis(0))
+}
+
+#[test]
+fn a_learner_that_missed_an_election_hears_of_the_new_leader() {
+    let last = zxid(1, 5);
+    let zab = zab_at(last);
     let mut setup = AdmissionSetup::default();
     setup.record.terms = member(2, last).terms;
     let (mut admission, tree, mut effects) =
@@ -218,4 +226,68 @@ fn a_learner_that_missed_an_election_hears_of_the_new_leader() {
     let (state, peer_epoch) = (PeerState::Leading, Epoch(2));
     let notification = Notification { state, leader: from, zxid: last, round: 2, peer_epoch, version: 2, config: None };
     assert!(admission.admit(cx, &zab, &mut Input::Notification { from, notification }).is_ok());
+}
+
+fn entry_at(time: i64, txn: Txn) -> TxnEntry {
+    let header = TxnHeader { session: SessionId(1), cxid: 0, zxid: zxid(1, 5), time };
+    TxnEntry { header, txn, digest: None }
+}
+
+fn write_at(time: i64) -> TxnEntry {
+    entry_at(time, Txn::SetData { op: OpCode::SetData, path: "/".into(), data: None, version: 1 })
+}
+
+/// Whether server 2, which was kept, overrules the longer history of server 1. The arguments are times.
+fn decision_holds(chosen_at: Option<i64>, own_write: i64, peer_write: Option<i64>) -> bool {
+    let zab = zab_at(zxid(1, 5));
+    let mut tree = Tree::new(Default::default());
+    tree.apply(&write_at(own_write), &mut Vec::new());
+
+    let mut peer = member(1, zxid(1, 9));
+    peer.last_write_time = peer_write.map(Millis);
+
+    let mut setup = AdmissionSetup::default();
+    setup.record.terms = peer.terms.clone();
+    setup.record.is_trusted = true;
+    setup.record.is_chosen = true;
+    setup.record.chosen_at = chosen_at.map(Millis);
+
+    let mut admission = Admission::new(setup, &zab);
+    let mut effects = Effects::default();
+    let cx = &mut Step::new(&tree, Now::default(), &mut effects);
+    let event = AdmissionEvent::Status { peer: ServerId(1), status: peer.into(), wants_response: false };
+    assert!(admission.on_event(cx, &zab, event).is_ok());
+
+    let holds = admission.ledger.record.is_chosen;
+    assert_eq!(admission.verdict.part(ServerId(1)), if holds { Supporter } else { Candidate });
+    holds
+}
+
+#[test]
+fn a_decision_gives_up_only_the_writes_before_it() {
+    assert!(decision_holds(Some(100), 10, Some(100)));
+    assert!(!decision_holds(Some(100), 10, Some(101)));
+
+    assert!(decision_holds(Some(100), 500, Some(500)), "a fast clock stamped a write that both have");
+    assert!(decision_holds(Some(100), 10, None), "the peer runs an older release");
+    assert!(decision_holds(None, 10, Some(101)), "an older release stored the decision");
+}
+
+#[test]
+fn the_last_write_includes_the_unapplied_tail_but_no_sessions() {
+    let zab = zab_at(zxid(1, 5));
+    let tree = Tree::new(Default::default());
+    let mut admission = Admission::new(AdmissionSetup::default(), &zab);
+    let mut effects = Effects::default();
+    let cx = &mut Step::new(&tree, Now::default(), &mut effects);
+
+    for entry in [write_at(7), entry_at(8, Txn::CreateSession { timeout_ms: 1 })] {
+        let mut txn = Vec::new();
+        entry.write(&mut txn);
+        admission.on_output(cx, &zab, &Output::Persist(Persist::Append { zxid: entry.header.zxid, txn: txn.into() }));
+    }
+    assert_eq!(admission.status(cx, &zab).last_write_time, Some(Millis(7)));
+
+    admission.on_output(cx, &zab, &Output::Persist(Persist::TruncateLog { zxid: zxid(1, 4) }));
+    assert_eq!(admission.status(cx, &zab).last_write_time, None);
 }

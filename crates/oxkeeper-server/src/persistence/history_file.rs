@@ -16,6 +16,7 @@ pub(super) fn record_of(stored: &HistoryRecord) -> Record {
     (record.identity, record.terms, record.epoch) = (stored.identity, stored.terms.clone(), stored.epoch);
     (record.committed, record.unverified_after) = (stored.committed, stored.unverified_after);
     (record.is_trusted, record.is_chosen) = (stored.is_trusted, stored.is_chosen);
+    record.chosen_at = stored.chosen_at;
     record
 }
 

@@ -15,6 +15,7 @@ use oxkeeper_storage::recovery::anchor::Anchor;
 use oxkeeper_storage::recovery::degraded::{is_permanent, lacks_logs, recover_and_classify};
 use oxkeeper_storage::recovery::gap::Hole;
 use oxkeeper_storage::recovery::identity::{self, HistoryRecord, PAIRING_FILE};
+use oxkeeper_storage::recovery::resolve::keep_advice;
 use oxkeeper_storage::recovery::rollback::DataState;
 use oxkeeper_storage::recovery::startup::{Epochs, Recovered, RecoveryReport};
 use oxkeeper_storage::{Disk, Persister, StorageResult, last_synced};
@@ -141,9 +142,8 @@ fn log_manual_recovery(disk: &Arc<dyn Disk>, files: &FileOptions, state: DataSta
             tracing::warn!("this server has no data and db.autocreate=false; restore a backup if no leader is elected")
         }
         Ok(last) => tracing::warn!(
-            "if too few intact servers remain to elect a leader, you can give up the writes after zxid {last}: run \
-             `oxkeeper resolve --keep {last} {}`. Do this only on the server with the highest zxid",
-            command_target()
+            "start the other members: their leader repairs this server. {}",
+            keep_advice(last, command_target(), &files.recover)
         ),
         Err(refusal) => {
             let refusal = with_command_target(&refusal.to_string());

@@ -69,7 +69,7 @@ pub(crate) fn restart(decision: Decision, core: &CoreQueue) {
 /// Applies the request that caused this start, if there is one.
 pub(crate) fn finish(disk: &Arc<dyn Disk>, FileOptions { dirs, recover, .. }: &FileOptions) {
     if let Some(request) = pending(&**disk, dirs) {
-        conclude(request, &**disk, dirs, || request.decision.apply(disk.clone(), dirs, recover));
+        conclude(request, &**disk, dirs, || request.decision.apply_at(Some(request.time), disk.clone(), dirs, recover));
     }
 }
 

@@ -43,11 +43,11 @@ impl fmt::Display for Moved {
     }
 }
 
-/// Tells the operator how to start the server anyway.
+/// Tells the operator how to start a server that has no configuration file for `oxkeeper resolve`.
 pub fn advice(last: Zxid) -> String {
     format!(
-        "To discard everything after zxid {last}, start once with --accept-data-loss-after {last}: the affected files are \
-         moved aside, not deleted"
+        "Only if no backup has more, start once with --accept-data-loss-after {last}, which discards everything after zxid \
+         {last}. The affected files are moved aside, not deleted"
     )
 }
 

@@ -11,7 +11,7 @@ use crate::recovery::anchor::Anchor;
 use crate::recovery::degraded::is_bad_medium;
 use crate::recovery::startup::{Epochs, Recovered};
 use oxkeeper_types::history::{HistoryId, Identity, Position, TERMS_MAX, Term, TermKind};
-use oxkeeper_types::{Epoch, ServerId, Zxid};
+use oxkeeper_types::{Epoch, Millis, ServerId, Zxid};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::Path;
@@ -41,8 +41,10 @@ pub struct HistoryRecord {
     /// Another program may have written the transactions after this zxid, so `terms` proves nothing about them.
     pub unverified_after: Option<Zxid>,
     pub is_trusted: bool,
-    /// The operator has decided that this history wins. It lasts until the member serves, or meets a quorum that does.
+    /// The operator has decided that this history wins. It lasts until the member serves, or the decision lapses.
     pub is_chosen: bool,
+    /// With `is_chosen`: the wall clock at that decision, unless an older release stored it.
+    pub chosen_at: Option<Millis>,
     pub has_log_dir: bool,
     /// Only release 0.1.1 uses this: the voters of the last leader that it served with.
     pub voters: BTreeSet<ServerId>,
@@ -108,6 +110,7 @@ impl HistoryRecord {
         }));
         text.extend(self.snapshot_ahead.map(|zxid| format!("ahead={:x}\n", zxid.0)));
         text.extend(self.is_chosen.then_some("chosen=true\n"));
+        text.extend(self.chosen_at.filter(|_| self.is_chosen).map(|time| format!("chosenAt={:x}\n", time.0)));
         text += &format!(
             "directory={directory:x}\nepoch={:x}\ncommitted={:x}\ntrusted={is_trusted}\nlogDir={has_log_dir}\n\
              voters={}\npeers={}\nterms={}\n",
@@ -150,6 +153,7 @@ impl HistoryRecord {
             unverified_after: number("unverified").map(Zxid),
             is_trusted: flag("trusted")?,
             is_chosen: flag("chosen").unwrap_or(false),
+            chosen_at: number("chosenAt").map(Millis),
             has_log_dir: flag("logDir")?,
             voters: list("voters")?.map(|item| numbers(item).map(|[id]| ServerId(id))).collect::<Option<_>>()?,
             peers: list("peers")?.map(peer).collect::<Option<_>>()?,
@@ -280,8 +284,8 @@ pub(crate) fn accept(disk: &dyn Disk, dirs: &Dirs, epochs: Option<Epochs>) -> St
 }
 
 /// Records that the other members are to adopt these files, which must have been accepted.
-pub(crate) fn choose(disk: &dyn Disk, dirs: &Dirs) -> StorageResult<()> {
+pub(crate) fn choose(disk: &dyn Disk, dirs: &Dirs, chosen_at: Option<Millis>) -> StorageResult<()> {
     let stored = HistoryRecord::load_matching(disk, dirs)?.unwrap_or_default();
     let stored = stored.in_epoch(read_epoch(disk, &dirs.snapshots, CURRENT_EPOCH)?.unwrap_or_default());
-    HistoryRecord { is_chosen: true, is_trusted: true, ..stored }.store(disk, dirs)
+    HistoryRecord { is_chosen: true, chosen_at, is_trusted: true, ..stored }.store(disk, dirs)
 }

@@ -12,9 +12,10 @@ use crate::frozen_view::freeze;
 use crate::log::truncate::remove_if_present;
 use crate::names::Dirs;
 use crate::recovery::accept_loss::{accept_loss_after, last_recoverable};
-use crate::recovery::identity::{self, read_text, value};
+use crate::recovery::identity::{self, HistoryRecord, read_text, value};
 use crate::recovery::replaced::move_all;
 use crate::recovery::startup::{RecoverOptions, prepare_dirs};
+use oxkeeper_types::history::text::pending_decision;
 use oxkeeper_types::{Millis, Zxid};
 use std::path::Path;
 use std::sync::Arc;
@@ -68,11 +69,17 @@ impl Decision {
         }
     }
 
-    /// The caller holds the directory lock, and no server uses the files.
+    /// Like [`Decision::apply_at`] without a time.
     pub fn apply(self, disk: Arc<dyn Disk>, dirs: &Dirs, options: &RecoverOptions) -> Outcome {
+        self.apply_at(None, disk, dirs, options)
+    }
+
+    /// The caller holds the directory lock, and no server uses the files. [`Decision::Keep`] lapses if another member has
+    /// a write from after the wall-clock `time`.
+    pub fn apply_at(self, time: Option<Millis>, disk: Arc<dyn Disk>, dirs: &Dirs, options: &RecoverOptions) -> Outcome {
         self.check(disk.clone(), dirs, options)?;
         let done = match self {
-            Decision::Keep(last) => keep(disk, dirs, options, last),
+            Decision::Keep(last) => keep(disk, dirs, options, last, time),
             Decision::Discard => move_all(&*disk, dirs).map(|replaced| match replaced {
                 Some(replaced) => format!("moved this server's data to {replaced}; it will copy the leader's"),
                 None => format!("{} holds no data to move", dirs.snapshots.display()),
@@ -82,13 +89,20 @@ impl Decision {
     }
 }
 
-fn keep(disk: Arc<dyn Disk>, dirs: &Dirs, options: &RecoverOptions, last: Zxid) -> StorageResult<String> {
+fn keep(
+    disk: Arc<dyn Disk>,
+    dirs: &Dirs,
+    options: &RecoverOptions,
+    last: Zxid,
+    time: Option<Millis>,
+) -> StorageResult<String> {
     let moved = accept_loss_after(disk.clone(), dirs, options, last)?;
     let mut text = format!("kept this server's history up to zxid {last}");
     if options.epochs {
         prepare_dirs(&*disk, dirs, options)?;
-        identity::choose(&*disk, dirs)?;
-        text += "; the other members adopt it once enough are running for a quorum, unless another quorum is serving";
+        identity::choose(&*disk, dirs, time)?;
+        text += "; the other members adopt it once enough are running for a quorum, unless they are serving or \
+                 commit a write before then";
     }
     text.extend(moved.iter().map(|moved| format!("; {moved}")));
     Ok(text)
@@ -104,11 +118,24 @@ pub fn quoted_path(config: &Path) -> String {
 
 /// Tells the operator how to continue from the files as they are. `config` is quoted for a shell.
 pub fn keep_advice(last: Zxid, config: &str, options: &RecoverOptions) -> String {
-    let scope = if options.epochs { " on all members" } else { "" };
+    let (condition, scope) = if options.epochs {
+        ("no other member and no backup has more", " on all members")
+    } else {
+        ("no backup has more", "")
+    };
+
     format!(
-        "To discard everything after zxid {last}{scope}, run `oxkeeper resolve --keep {last} {config}`: the affected files \
-         are moved aside, not deleted"
+        "Only if {condition}, run `oxkeeper resolve --keep {last} {config}`, which discards everything after zxid \
+         {last}{scope}. The affected files are moved aside, not deleted"
     )
+}
+
+/// A warning if these files were kept, and the other members have yet to adopt them. `config` is quoted for a shell.
+#[doc(hidden)]
+pub fn pending_warning(disk: &dyn Disk, dirs: &Dirs, config: &str) -> StorageResult<Option<String>> {
+    let chosen = HistoryRecord::load(disk, &dirs.snapshots)?.filter(|record| record.is_chosen);
+
+    Ok(chosen.map(|record| pending_decision(record.chosen_at, config)))
 }
 
 /// A decision on its way to a running server.

@@ -16,6 +16,7 @@ use oxkeeper_storage::names::{LogFile, list_logs, list_snapshots};
 use oxkeeper_storage::recovery::accept_loss::{accept_loss_after, last_kept, last_recoverable};
 use oxkeeper_storage::recovery::degraded::is_degraded;
 use oxkeeper_storage::recovery::identity::has_data;
+use oxkeeper_storage::recovery::resolve::{ZOO_CFG, pending_warning, quoted_path};
 use oxkeeper_storage::{DirLock, Dirs, Disk, OverlayDisk, RealDisk, StorageError, recover_member};
 use oxkeeper_types::Zxid;
 use report::{Report, Start, Verdict};
@@ -26,13 +27,12 @@ use std::time::Duration;
 
 const USAGE: &str = "\
 usage: oxkeeper verify [--json] [--log-dir DIR] DATA_DIR | ZOO_CFG
-       oxkeeper verify --accept-data-loss-after ZXID [--log-dir DIR] DATA_DIR | ZOO_CFG
 
 Check a data directory for corruption without changing it. Safe while the server is running.
 
   --json                          print the report as JSON
   --log-dir DIR                   the dataLogDir that belongs to DATA_DIR
-  --accept-data-loss-after ZXID   first move aside everything after ZXID, which must be the zxid that the report names
+  --accept-data-loss-after ZXID   first move aside everything after ZXID; superseded by `oxkeeper resolve`
 
 Exit status: 0 no problems, 1 warnings or repairable damage, 2 the server would refuse to start, 3 no data or unreadable directory.";
 
@@ -83,7 +83,7 @@ fn check(words: &[String], read_config: ReadConfig<'_>, console: &mut Console<'_
     }
     let args = parse(words)?;
     let place = args.place.ok_or_else(|| cannot(USAGE))?;
-    let config = Some(Path::new(place)).filter(|path| path.is_file());
+    let config = Some(Path::new(place)).filter(|path| path.is_file()).map_or(ZOO_CFG.to_owned(), quoted_path);
     let place = Place::find(place, args.log_dir, read_config)?;
     if let Some(last) = args.accepted {
         accept_loss(&place, last, console)?;
@@ -99,7 +99,7 @@ fn check(words: &[String], read_config: ReadConfig<'_>, console: &mut Console<'_
         )));
     }
     let mut report = inspect(&place)?;
-    config.iter().for_each(|config| report.start.name_config(config, &place.recover));
+    report.start.name_config(&config, &place.recover);
     if args.json {
         let text = serde_json::to_string_pretty(&report).expect("all keys are strings");
         writeln!(console.out, "{text}")?;
@@ -174,7 +174,11 @@ fn inspect_once(place: &Place, served: bool) -> Result<Report, StorageError> {
         );
         start.findings.push(Finding { weight: Weight::Notable, text });
     }
-    let is_notable = start.findings.iter().any(|finding| finding.weight > Weight::Usual);
+    if options.epochs {
+        start.pending_decision = pending_warning(&RealDisk, &place.dirs, ZOO_CFG)?;
+    }
+    let is_notable =
+        start.pending_decision.is_some() || start.findings.iter().any(|finding| finding.weight > Weight::Usual);
     let verdict = match (&start.refusal, is_notable || files.iter().any(|file| file.is_damaged())) {
         (Some(_), _) => Verdict::Lost,
         (None, true) => Verdict::Repairable,

@@ -2,15 +2,13 @@
 
 use super::files::{FileReport, State};
 use oxkeeper_storage::findings::{Finding, Weight};
-use oxkeeper_storage::recovery::accept_loss::advice;
-use oxkeeper_storage::recovery::resolve::{ZOO_CFG, keep_advice, quoted_path};
+use oxkeeper_storage::recovery::resolve::{ZOO_CFG, keep_advice};
 use oxkeeper_storage::recovery::startup::Recovered;
 use oxkeeper_storage::{RecoverOptions, StorageError};
 use oxkeeper_types::Zxid;
 use serde::ser::SerializeMap;
 use serde::{Serialize, Serializer};
 use std::io::{self, Write};
-use std::path::Path;
 
 /// The numbers are exit codes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
@@ -41,10 +39,14 @@ pub struct Start {
     pub refusal: Option<String>,
     /// The server would start degraded and wait for its peers.
     is_degraded: bool,
-    /// If it would not serve: the zxid to pass to `--accept-data-loss-after`.
+    /// If it would not serve: the zxid to pass to `resolve --keep`.
     kept: Option<Zxid>,
-    /// The command that accepts the loss, if the configuration file is known.
+    /// The command that accepts the loss.
     advice: Option<String>,
+    /// The refusal has its cause in a setting, not in the data.
+    is_misconfigured: bool,
+    /// The warning about a `resolve --keep` that has yet to take effect.
+    pub pending_decision: Option<String>,
 }
 
 impl Start {
@@ -58,13 +60,18 @@ impl Start {
         Start { findings: recovered.report.findings(), is_degraded: true, kept, ..Start::default() }
     }
     pub fn refused(refusal: &StorageError, kept: Option<Zxid>) -> Start {
-        Start { refusal: Some(refusal.to_string()), kept, ..Start::default() }
+        let is_misconfigured = matches!(
+            refusal,
+            StorageError::RecordTooLong { .. } | StorageError::MissingDir { .. } | StorageError::MixedDirs { .. }
+        );
+
+        Start { refusal: Some(refusal.to_string()), kept, is_misconfigured, ..Start::default() }
     }
-    /// Completes the advised commands.
-    pub fn name_config(&mut self, config: &Path, options: &RecoverOptions) {
-        let config = quoted_path(config);
-        self.refusal = self.refusal.take().map(|refusal| refusal.replace(ZOO_CFG, &config));
-        self.advice = self.kept.map(|kept| keep_advice(kept, &config, options));
+    /// Completes the advised commands. `config` is quoted for a shell.
+    pub fn name_config(&mut self, config: &str, options: &RecoverOptions) {
+        self.refusal = self.refusal.take().map(|refusal| refusal.replace(ZOO_CFG, config));
+        self.pending_decision = self.pending_decision.take().map(|pending| pending.replace(ZOO_CFG, config));
+        self.advice = self.kept.map(|kept| keep_advice(kept, config, options));
     }
 }
 
@@ -90,6 +97,12 @@ impl Serialize for Start {
         }
         if self.refusal.is_some() || self.is_degraded {
             map.serialize_entry("accept_data_loss_after", &self.kept.map(|kept| kept.to_string()))?;
+        }
+        if self.is_misconfigured {
+            map.serialize_entry("misconfigured", &true)?;
+        }
+        if let Some(pending) = &self.pending_decision {
+            map.serialize_entry("pending_decision", pending)?;
         }
         map.end()
     }
@@ -121,15 +134,22 @@ impl Report {
         if self.start.is_degraded {
             writeln!(
                 out,
-                "\nThe server would wait, without voting, for its peers to repair it. Accept data loss only if they cannot."
+                "\nStart the server and the other members. It does not vote until their leader has repaired it, which \
+                 needs no command."
             )?;
         }
-        if let Some(advice) = self.start.advice.clone().or(self.start.kept.map(advice)) {
+        if let Some(advice) = &self.start.advice {
             writeln!(out, "{advice}.")?;
+        }
+        if let Some(pending) = &self.start.pending_decision {
+            writeln!(out, "\nWarning: {pending}.")?;
         }
         let verdict = match self.verdict {
             Verdict::Fine => "fine",
             Verdict::Repairable => "repairable: the server can start; see the findings above",
+            Verdict::Lost if self.start.is_misconfigured => {
+                "misconfigured: the server cannot start with these settings"
+            }
             Verdict::Lost => "lost: the server cannot start on these files",
         };
         writeln!(out, "\n{verdict}")

@@ -439,3 +439,21 @@ fn readers_on_other_threads_may_share_the_tree() {
     fn check<T: Send + Sync>(_: &T) {}
     check(&Tree::new(options()));
 }
+
+#[test]
+fn the_time_of_the_last_write_survives_a_snapshot() {
+    let mut story = Fixture::new();
+    assert_eq!(story.tree.last_write_time(), None);
+
+    story.create("/a", None);
+    story.create("/b", None);
+    story.set_data("/a", "x", 1);
+    story.apply(Txn::CreateSession { timeout_ms: 1 });
+    story.tree.write_config("version=9", Zxid(9), Millis(9000));
+    assert_eq!(story.tree.last_write_time(), Some(Millis(3000)));
+
+    let mut bytes = Vec::new();
+    story.tree.write_whole(&mut bytes);
+    let (loaded, _) = ImageLoader::load(options(), &bytes).unwrap();
+    assert_eq!(loaded.tree.last_write_time(), Some(Millis(3000)));
+}

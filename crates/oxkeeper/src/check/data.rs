@@ -4,7 +4,7 @@ use super::report::Section;
 use oxkeeper_server::shared::options::FileOptions;
 use oxkeeper_server::storage::findings::{Finding, Weight};
 use oxkeeper_server::storage::frozen_view::freeze;
-use oxkeeper_server::storage::recovery::resolve::{ZOO_CFG, quoted_path};
+use oxkeeper_server::storage::recovery::resolve::{ZOO_CFG, pending_warning, quoted_path};
 use oxkeeper_server::storage::{RealDisk, RecoverOptions, StorageError, recover_member};
 use oxkeeper_types::Zxid;
 use std::path::Path;
@@ -44,13 +44,23 @@ pub fn check(files: &FileOptions, config: &Path, out: &mut Section) -> Option<u6
     let dir = files.dirs.snapshots.display();
     if needs_peers {
         out.fail(format!(
-            "{dir} is damaged: the server could not vote until the others repair it; run `oxkeeper verify`"
+            "{dir} is damaged: the server could not vote until the others repair it. Start it while they serve; \
+             `oxkeeper verify` reports on each file"
         ));
     } else if last.0 <= 0 {
         out.warn(format!("{dir} holds no transactions; check dataDir unless this server is new"));
     } else {
         out.ok(format!("{dir} opens with {nodes} nodes at zxid {last}"));
     }
+
+    match pending_warning(&RealDisk, &files.dirs, &quoted_path(config)) {
+        Ok(Some(pending)) if files.recover.epochs => {
+            out.fail(format!("{pending}. To apply it, start the server anyway"))
+        }
+        Ok(_) => {}
+        Err(error) => out.fail(error),
+    }
+
     Some(memory_needed)
 }
 

@@ -1,17 +1,14 @@
 //! Checks whether the ensemble keeps its quorum while this server restarts. Uses `srvr`, which every server allows.
 
-use super::peer_ports::{self, ClientAddress};
+use super::peer_ports;
 use super::report::{Section, Status};
-use oxkeeper_config::{Config, EnsembleConfig, ServerConfig};
-use oxkeeper_scripts::four_letter::{self, PATIENCE, Tls};
+use crate::members::{ClientAddress, client_address, client_tls, is_voting};
+use oxkeeper_config::ServerConfig;
 use oxkeeper_server::settings::ServerSettings;
-use oxkeeper_tls::Context;
 use oxkeeper_types::ServerId;
-use oxkeeper_types::ensemble::Member;
 use oxkeeper_zab::quorum::Quorums;
 use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
-use std::sync::Arc;
 
 /// Each server's mode, as `srvr` reports it.
 type Modes = BTreeMap<ServerId, io::Result<String>>;
@@ -20,8 +17,7 @@ pub fn check(config: &ServerConfig, settings: Option<&ServerSettings>, out: &mut
     let Some(ensemble) = config.ensemble.as_ref().filter(|ensemble| ensemble.members.members().len() > 1) else {
         return out.warn("this is the only server, so clients have no service while it restarts");
     };
-    let options = settings.and_then(|settings| Some(settings.client.tls.as_ref()?.options.clone()));
-    let tls = options.and_then(|options| Context::for_probe(options).ok()).map(Arc::new);
+    let tls = settings.and_then(client_tls);
     let address = |member| client_address(config, ensemble, member, &tls);
     let modes: Modes = std::thread::scope(|scope| {
         let voters = ensemble.members.voters();
@@ -55,10 +51,6 @@ pub fn check(config: &ServerConfig, settings: Option<&ServerSettings>, out: &mut
     out.add(status, message);
 }
 
-fn is_voting(mode: &str) -> bool {
-    matches!(mode, "leader" | "follower")
-}
-
 fn verdict(quorums: &Quorums, me: ServerId, modes: &Modes) -> (Status, &'static str) {
     let mode = |id| modes.get(&id).and_then(|mode| mode.as_deref().ok()).unwrap_or_default();
     let leaders = modes.keys().filter(|id| mode(**id) == "leader").count();
@@ -71,49 +63,15 @@ fn verdict(quorums: &Quorums, me: ServerId, modes: &Modes) -> (Status, &'static 
     } else if has_quorum {
         (Status::Ok, "the other servers form a quorum without this one")
     } else if is_stopped || !quorums.is_voter(me) {
-        (
-            Status::Warn,
-            "the other servers show no quorum, but this one is not voting, so starting it takes nothing away",
-        )
+        (Status::Warn, "the other servers show no quorum, but this one is not voting, so restarting it costs no vote")
     } else {
         (Status::Fail, "the other servers show no quorum without this one; stopping it now risks an outage")
     }
 }
 
 fn mode(address: &ClientAddress) -> io::Result<String> {
-    let response = four_letter::ask(address.host, address.port, address.tls, "srvr", PATIENCE)?;
+    let response = address.srvr()?;
     Ok(response.lines().find_map(|line| line.strip_prefix("Mode: ")).unwrap_or("not serving").to_owned())
-}
-
-fn client_address<'a>(
-    config: &'a Config,
-    ensemble: &EnsembleConfig,
-    member: &'a Member,
-    tls: &'a Tls,
-) -> io::Result<ClientAddress<'a>> {
-    let (is_me, host) = (member.id == ensemble.my_id, member.address().host.as_str());
-    // Without a client port in its line, assume that a member is configured like this one.
-    let is_assumed = !is_me && member.client.is_none() && member.secure_client.is_none();
-    let shares_host =
-        ensemble.members.members().values().any(|other| other.id != member.id && other.address().host == host);
-    let unknown = || io::Error::other("its client port is unknown; append `;PORT` to its server line");
-    if is_assumed && shares_host {
-        return Err(unknown());
-    }
-    let addresses = if is_me || is_assumed {
-        (&config.client.client_address, &config.client.secure_client_address)
-    } else {
-        (&member.client, &member.secure_client)
-    };
-    let (address, tls) = match addresses {
-        (Some(plain), _) => (plain, &None),
-        (None, Some(secure)) if tls.is_some() => (secure, tls),
-        (None, Some(_)) => return Err(io::Error::other("it only has a TLS port, and no ssl.keyStore is loaded")),
-        (None, None) => return Err(unknown()),
-    };
-    // Another host's loopback address would lead to this server instead.
-    let use_peer_host = is_assumed || address.is_any() || (!is_me && !shares_host && address.is_loopback());
-    Ok(ClientAddress { host: if use_peer_host { host } else { address.host() }, port: address.port(), tls })
 }
 
 #[cfg(test)]

@@ -1,19 +1,9 @@
 //! Checks the quorum and election ports of the `server.N` lines against the servers that are running.
 
 use super::report::Section;
-use oxkeeper_client::Client;
-use oxkeeper_scripts::four_letter::{PATIENCE, Tls};
+use crate::members::{ClientAddress, probe};
 use oxkeeper_types::ensemble::{Ensemble, Member, MemberAddress, MemberRules};
 use std::collections::BTreeSet;
-use std::io;
-use std::net::{TcpStream, ToSocketAddrs};
-
-/// Where a member serves clients.
-pub struct ClientAddress<'a> {
-    pub host: &'a str,
-    pub port: u16,
-    pub tls: &'a Tls,
-}
 
 pub fn check(configured: &Ensemble, serving: &[(&Member, ClientAddress)], out: &mut Section) {
     // Quorum ports are not probed: only a ZooKeeper leader listens there, and it would log an error.
@@ -63,25 +53,11 @@ fn ports(member: &Member) -> String {
     Vec::from_iter(BTreeSet::from_iter(pairs)).join("|")
 }
 
-/// Opens and closes a connection to the election port.
-fn probe(address: &MemberAddress) -> io::Result<()> {
-    let mut outcome = Err(io::ErrorKind::NotFound.into());
-    for address in (address.host.as_str(), address.election_port).to_socket_addrs()? {
-        outcome = outcome.or_else(|_| TcpStream::connect_timeout(&address, PATIENCE).map(drop));
-    }
-    outcome
-}
-
 /// Reads a server's membership in a short session, because few servers allow the `conf` word.
-fn membership(ClientAddress { host, port, tls }: &ClientAddress) -> Option<Ensemble> {
-    let mut builder = Client::builder().connect_timeout(PATIENCE).request_timeout(PATIENCE);
-    if let Some(context) = tls {
-        builder = builder.transport(oxkeeper_client::tls::Tls::with_config(context.client(None)));
-    }
-    let server = if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") };
+fn membership(address: &ClientAddress) -> Option<Ensemble> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().ok()?;
     let (text, _) = runtime.block_on(async {
-        let client = builder.connect(&server).await.ok()?;
+        let client = address.builder().connect(&address.connect_string()).await.ok()?;
         let response = client.config().await;
         // A session that cannot be closed expires.
         let _ = client.close().await;

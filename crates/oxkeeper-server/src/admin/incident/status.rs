@@ -6,14 +6,20 @@ use super::{Notes, Result, Service};
 use crate::admin::text::mode_name;
 use crate::shared::incidents::Caller;
 use crate::shared::server_state::NotServing;
+use crate::util::lock::lock;
 use oxkeeper_replica::output::Mode;
 use oxkeeper_types::ServerId;
+use oxkeeper_types::history::text::describe;
 use serde_json::{Value, json};
 
 impl Service {
     pub(super) fn local_status(&self) -> Value {
         let status = self.reporter.status();
+        let member = lock(&self.server().history.member.status).clone();
         let problem = match self.server().admission() {
+            _ if member.as_ref().is_some_and(|member| member.is_chosen) => {
+                Some("has no leader, and a pending `resolve --keep` that may replace the others' data".to_owned())
+            }
             Ok(()) if status.mode == Mode::ReadOnly => Some("has no quorum, and serves only reads".to_owned()),
             Ok(()) | Err(NotServing::DedicatedLeader) => None,
             Err(NotServing::NoLeader) => Some("is running, but has no leader".to_owned()),
@@ -25,8 +31,18 @@ impl Service {
             "mode": mode_name(status.mode),
             "zxid": status.zxid.to_string(),
             "problem": problem,
+            // Admission does not update it for each write.
+            "history": member.filter(|member| !member.is_serving).as_ref().map(describe),
             "enforce_quota": self.server().options.enforce_quota,
         })
+    }
+
+    /// Another member that is serving with a quorum. It blocks for a few seconds at most.
+    pub fn serving_peer(&self) -> Option<ServerId> {
+        let mut rows =
+            self.query_others(&Query::Srvr, || {}).into_iter().map(|(id, response)| (id, from_srvr(response)));
+
+        rows.find(|(_, row)| matches!(row["mode"].as_str(), Some("leader" | "follower"))).map(|(id, _)| id)
     }
 
     pub(super) fn status(&self, _: &Caller, parameters: &mut Parameters, _: &mut Notes) -> Result {

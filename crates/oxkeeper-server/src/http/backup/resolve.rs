@@ -52,12 +52,21 @@ async fn run(app: &Arc<App>, decision: Decision, caller: Caller) -> Result<(), F
     let busy = |_| Failure::new(StatusCode::TOO_MANY_REQUESTS, "a snapshot, restore or resolve is in progress");
     let permit = app.backups.permit.clone().try_acquire_owned().map_err(busy)?;
     tracing::info!("`resolve {decision}` requested by {}", caller.address);
-    let Backend { reporter, storage, .. } = app.backend.clone();
+    let Backend { reporter, storage, incidents, .. } = app.backend.clone();
     let core = reporter.core.clone();
     let submit = move || {
         let admit = || resolve::admit(decision, &reporter.serving, &reporter.core);
         admit()?;
         decision.check(storage.disk.clone(), &storage.files.dirs, &storage.files.recover)?;
+        if matches!(decision, Decision::Keep(_))
+            && let Some(peer) = incidents.serving_peer()
+        {
+            return Err(format!(
+                "server {} is serving with a quorum, which would lose the writes that this server does not have. Nothing \
+                 was changed. If this server does not join it, use discard=true",
+                peer.0
+            ));
+        }
         // The check can take long enough for an election.
         admit()?;
         StoredRequest::new(decision, Clock::wall(), false).submit(&*storage.disk, &storage.files.dirs)

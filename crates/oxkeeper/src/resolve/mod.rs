@@ -1,11 +1,16 @@
 //! `oxkeeper resolve`: applies an operator's decision to a stopped server, or hands it to a running one.
 
+mod impact;
+mod survey;
+
 use clap::{ArgGroup, Args};
+use impact::Impact;
 use oxkeeper_server::storage::recovery::resolve::{Decision, Outcome, Request, ZOO_CFG, quoted_path};
 use oxkeeper_server::storage::{DirLock, RealDisk};
 use oxkeeper_server::util::clock::Clock;
 use oxkeeper_tools::place::Place;
-use oxkeeper_types::Zxid;
+use oxkeeper_types::{Millis, Zxid};
+use std::io::{self, IsTerminal};
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::sync::Arc;
@@ -20,8 +25,9 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 #[derive(Args)]
 #[command(
     group = ArgGroup::new("decision").required(true),
-    after_help = "A running server restarts itself to apply the decision. Files are moved aside, never deleted.\n\n\
-                  Example:\n  oxkeeper resolve --keep 0x100000003 /etc/oxkeeper/zoo.cfg"
+    after_help = "It first queries the other voters and shows what would be lost. --keep is refused while they serve.\n\
+                  A running server restarts itself to apply the decision. Files are moved aside, never deleted.\n\n\
+                  Example:\n  oxkeeper resolve --dry-run --keep 0x100000003 /etc/oxkeeper/zoo.cfg"
 )]
 pub struct ResolveArguments {
     /// Make this server's history, which ends at ZXID, the ensemble's
@@ -30,6 +36,12 @@ pub struct ResolveArguments {
     /// Move this server's data aside and copy the leader's
     #[arg(long, group = "decision")]
     discard: bool,
+    /// Show what would be lost, and change nothing
+    #[arg(long)]
+    dry_run: bool,
+    /// Continue without confirmation, whatever the other voters report
+    #[arg(long)]
+    force: bool,
     /// The server's configuration file
     zoo_cfg: PathBuf,
 }
@@ -39,10 +51,7 @@ fn zxid(text: &str) -> Result<Zxid, String> {
 }
 
 pub fn run(arguments: &ResolveArguments) -> ExitCode {
-    let decision = arguments.keep.map_or(Decision::Discard, Decision::Keep);
-    let outcome = crate::server::place_in(&arguments.zoo_cfg)
-        .and_then(|place| if place.is_served() { request(decision, &place) } else { apply(decision, &place) });
-    match outcome {
+    match resolve(arguments) {
         Ok(done) => {
             println!("{done}");
             ExitCode::SUCCESS
@@ -54,20 +63,74 @@ pub fn run(arguments: &ResolveArguments) -> ExitCode {
     }
 }
 
-fn apply(decision: Decision, Place { dirs, recover }: &Place) -> Outcome {
+fn resolve(arguments: &ResolveArguments) -> Outcome {
+    let decision = arguments.keep.map_or(Decision::Discard, Decision::Keep);
+    let place = crate::server::place_in(&arguments.zoo_cfg)?;
+    let config = crate::server::configuration_in(&arguments.zoo_cfg.to_string_lossy(), &[])?;
+
+    decision.check(Arc::new(RealDisk), &place.dirs, &place.recover).map_err(|why| match decision {
+        // Under load the zxid never matches, so the server's own refusal would never be seen.
+        Decision::Keep(_) if place.is_served() => {
+            format!("{why}. A server that is serving with a quorum refuses --keep with any zxid")
+        }
+        _ => why,
+    })?;
+
+    // The operator cannot give up a write that the survey has not seen.
+    let time = Clock::wall();
+    if let Some(ensemble) = &config.ensemble {
+        let survey = survey::query(&config, ensemble);
+        eprint!("{survey}");
+        approve(impact::assess(decision, &survey), arguments)?;
+    }
+
+    if arguments.dry_run {
+        Ok(format!("`resolve {decision}` fits this server's files. Nothing was changed"))
+    } else if place.is_served() {
+        request(decision, &place)
+    } else {
+        apply(decision, time, &place)
+    }
+}
+
+/// Prints the impact, and fails unless the command may continue.
+fn approve(impact: Impact, arguments: &ResolveArguments) -> Result<(), String> {
+    match impact {
+        Impact::Harmless => {}
+        Impact::Refused { cause, advice } if !arguments.force => {
+            return Err(format!("{cause}. Nothing was changed. {advice}"));
+        }
+        Impact::Refused { cause: warning, .. } | Impact::PossibleLoss(warning) => eprintln!("warning: {warning}"),
+        Impact::Loss(warning) => {
+            eprintln!("warning: {warning}");
+            if !arguments.force && !arguments.dry_run && !is_confirmed() {
+                return Err("cancelled. Nothing was changed".into());
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Prompts only on a terminal.
+fn is_confirmed() -> bool {
+    if !io::stdin().is_terminal() || !io::stderr().is_terminal() {
+        return true;
+    }
+
+    eprint!("Continue? [y/N] ");
+    let mut response = String::new();
+    io::stdin().read_line(&mut response).is_ok() && matches!(response.trim().to_lowercase().as_str(), "y" | "yes")
+}
+
+fn apply(decision: Decision, time: Millis, Place { dirs, recover }: &Place) -> Outcome {
     let _lock = DirLock::for_dirs(dirs, false).map_err(|error| error.to_string())?;
     // An earlier request must not override this decision at the next start.
     Request::take(&RealDisk, dirs).map_err(|error| error.to_string())?;
-    Ok(decision.apply(Arc::new(RealDisk), dirs, recover)? + "\nstart the server to continue")
+    Ok(decision.apply_at(Some(time), Arc::new(RealDisk), dirs, recover)? + "\nstart the server to continue")
 }
 
 fn request(decision: Decision, place: &Place) -> Outcome {
-    let Place { dirs, recover } = place;
-    decision.check(Arc::new(RealDisk), dirs, recover).map_err(|why| match decision {
-        // Under load the zxid never matches, so the server's own refusal would never be seen.
-        Decision::Keep(_) => format!("{why}. A server that is serving with a quorum refuses --keep with any zxid"),
-        _ => why,
-    })?;
+    let dirs = &place.dirs;
     // The server may run as another user, and must be able to read the request.
     rustix::process::umask(rustix::fs::Mode::from_raw_mode(0o022));
     let request = Request::new(decision, Clock::wall(), true);

@@ -1,0 +1,87 @@
+//! How `check` and `resolve` reach the members that a server's configuration lists.
+
+use oxkeeper_client::{Builder, Client};
+use oxkeeper_config::{Config, EnsembleConfig};
+use oxkeeper_scripts::four_letter::{self, PATIENCE, Tls};
+use oxkeeper_server::settings::ServerSettings;
+use oxkeeper_tls::Context;
+use oxkeeper_types::ensemble::{Member, MemberAddress};
+use std::io;
+use std::net::{TcpStream, ToSocketAddrs};
+use std::sync::Arc;
+
+/// Where a member serves clients.
+pub struct ClientAddress<'a> {
+    host: &'a str,
+    port: u16,
+    tls: &'a Tls,
+}
+
+impl ClientAddress<'_> {
+    pub fn srvr(&self) -> io::Result<String> {
+        four_letter::ask(self.host, self.port, self.tls, "srvr", PATIENCE)
+    }
+
+    pub fn builder(&self) -> Builder {
+        let builder = Client::builder().connect_timeout(PATIENCE).request_timeout(PATIENCE);
+        match self.tls {
+            Some(context) => builder.transport(oxkeeper_client::tls::Tls::with_config(context.client(None))),
+            None => builder,
+        }
+    }
+
+    pub fn connect_string(&self) -> String {
+        let ClientAddress { host, port, .. } = self;
+        if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
+    }
+}
+
+/// This server's own stores, for members that only have a TLS port.
+pub fn client_tls(settings: &ServerSettings) -> Tls {
+    let options = settings.client.tls.as_ref()?.options.clone();
+    Context::for_probe(options).ok().map(Arc::new)
+}
+
+pub fn client_address<'a>(
+    config: &'a Config,
+    ensemble: &EnsembleConfig,
+    member: &'a Member,
+    tls: &'a Tls,
+) -> io::Result<ClientAddress<'a>> {
+    let (is_me, host) = (member.id == ensemble.my_id, member.address().host.as_str());
+    // Without a client port in its line, assume that a member is configured like this one.
+    let is_assumed = !is_me && member.client.is_none() && member.secure_client.is_none();
+    let shares_host =
+        ensemble.members.members().values().any(|other| other.id != member.id && other.address().host == host);
+    let unknown = || io::Error::other("its client port is unknown; append `;PORT` to its server line");
+    if is_assumed && shares_host {
+        return Err(unknown());
+    }
+    let addresses = if is_me || is_assumed {
+        (&config.client.client_address, &config.client.secure_client_address)
+    } else {
+        (&member.client, &member.secure_client)
+    };
+    let (address, tls) = match addresses {
+        (Some(plain), _) => (plain, &None),
+        (None, Some(secure)) if tls.is_some() => (secure, tls),
+        (None, Some(_)) => return Err(io::Error::other("it only has a TLS port, and no ssl.keyStore is loaded")),
+        (None, None) => return Err(unknown()),
+    };
+    // Another host's loopback address would lead to this server instead.
+    let use_peer_host = is_assumed || address.is_any() || (!is_me && !shares_host && address.is_loopback());
+    Ok(ClientAddress { host: if use_peer_host { host } else { address.host() }, port: address.port(), tls })
+}
+
+/// Opens and closes a connection to the election port.
+pub fn probe(address: &MemberAddress) -> io::Result<()> {
+    let mut outcome = Err(io::ErrorKind::NotFound.into());
+    for address in (address.host.as_str(), address.election_port).to_socket_addrs()? {
+        outcome = outcome.or_else(|_| TcpStream::connect_timeout(&address, PATIENCE).map(drop));
+    }
+    outcome
+}
+
+pub fn is_voting(mode: &str) -> bool {
+    matches!(mode, "leader" | "follower")
+}
