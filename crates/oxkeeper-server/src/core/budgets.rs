@@ -33,9 +33,14 @@ impl Budgets {
         watches.limits_mut().bytes_max = memory.watches_max();
     }
 
+    /// Makes the replica measure the tree again, which compaction shrinks without a write.
+    pub fn resend(&mut self) {
+        self.tree_budget = None;
+    }
+
     /// The tree's budget, if it has changed.
     pub fn take_change(&mut self, memory: &MemoryState) -> Option<u64> {
-        let budget = memory.tree_budget();
+        let budget = memory.tree_budget().map(|budget| budget.min(memory.backstop()));
         budget.filter(|_| std::mem::replace(&mut self.tree_budget, budget) != budget)
     }
 
@@ -46,7 +51,7 @@ impl Budgets {
         if self.has_warned && !was_low {
             let [tree, watches, connections] = memory.uses().map(|(_, bytes)| bytes >> 20);
             let text = format!(
-                "memory is running low: of a budget of {} MiB, the tree and its copy need {tree} MiB, watches {watches} MiB \
+                "memory is running low: of a budget of {} MiB, the tree needs {tree} MiB, watches {watches} MiB \
                  and connections {connections} MiB. Delete nodes, or raise the limit of {} MiB set by {}",
                 limit.budget() >> 20,
                 limit.bytes >> 20,
@@ -71,11 +76,12 @@ impl Budgets {
             Shortage::None => "no longer refusing creates and updates",
             Shortage::Memory => {
                 "refusing creates and larger values with NotReadOnly (-119), because the memory budget is used up on the \
-                 leader or too many members. Reads, deletes, other updates and sessions continue"
+                 leader or too many members. Reads, deletes, other updates and sessions continue, and small writes \
+                 use a reserve"
             }
             _ => {
                 "refusing creates and updates with NotReadOnly (-119), because the disk is full on too many members. Reads, \
-                 deletes and sessions continue"
+                 deletes and sessions continue, and small writes use a reserve"
             }
         };
         if shortage == Shortage::None {

@@ -4,7 +4,7 @@ use super::optional::OptionalFeatures;
 use super::topology::Topology;
 use crate::client::sasl::ClientSasl;
 use crate::peer::auth::PeerAuth;
-use crate::shared::memory::MemoryLimit;
+use crate::shared::memory::{FixedShares, MemoryLimit};
 use oxkeeper_config::{Budgets, MetricsProvider, ServerConfig};
 use oxkeeper_replica::Setup;
 use std::io;
@@ -19,6 +19,15 @@ pub(crate) struct Features {
     pub client_sasl: Option<ClientSasl>,
     pub budgets: Budgets,
     pub memory: Option<MemoryLimit>,
+    pub fixed_shares: Option<FixedShares>,
+    pub heap: Option<Heap>,
+}
+
+/// See [`super::ServerSettings::with_own_heap`].
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Heap {
+    pub purge: fn(),
+    pub on_resize: fn(u64),
 }
 
 impl Features {
@@ -32,6 +41,8 @@ impl Features {
             client_sasl: ClientSasl::from_config(config)?,
             budgets: config.budgets,
             memory: MemoryLimit::of(config),
+            fixed_shares: None,
+            heap: None,
         })
     }
 
@@ -41,7 +52,11 @@ impl Features {
         setup.session_ephemerals_max = self.budgets.session_ephemerals_max;
         if let Some(limit) = self.memory {
             setup.zab_features.history_bytes_max = Some(limit.history());
-            setup.zab_features.observer_master_bytes.iter_mut().for_each(|bytes| *bytes = limit.backlog().min(*bytes));
+            setup.zab_features.observer_master_bytes = self.observer_master_bytes(limit);
         }
+    }
+
+    pub fn observer_master_bytes(&self, limit: MemoryLimit) -> Option<usize> {
+        self.topology.observer_master_bytes().map(|bytes| bytes.min(limit.backlog()))
     }
 }

@@ -1,19 +1,28 @@
 //! Divides the memory limit among its uses, and counts them. `docs/guide/disk-space.md` lists the shares.
+//!
+//! | Use | Share |
+//! |---|---|
+//! | The budget: the tree, watches and connections | 4/5 |
+//! | Their reserves | 1/16 |
+//! | The history, the disk's backlog, the copies of writes in flight, and the allocator | 1/64 each |
+//! | Spare: saved nodes, listings, buffers, learners' queues, or a second tree | 3/40, and what the first two leave unused |
 
 use super::held_buffers::HeldBuffers;
+use super::write_pause::SharedPause;
 use crate::util::lock::lock;
 use oxkeeper_machine::net::TcpStream;
 use oxkeeper_machine::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering::Relaxed};
 use oxkeeper_machine::sync::{Arc, Mutex, Weak};
+use oxkeeper_proto::extension::flow_control::WritePause;
 use oxkeeper_tree::Memory;
 use std::sync::OnceLock;
 use std::time::Duration;
 
 /// The program, its stacks and its fixed buffers.
-const BASE_BYTES: u64 = 8 << 20;
+const BASE_BYTES: u64 = 12 << 20;
 /// An idle connection, with its socket in the kernel.
-const CONNECTION_BYTES: u64 = 4 << 10;
-const TLS_CONNECTION_BYTES: u64 = 32 << 10;
+pub(crate) const CONNECTION_BYTES: u64 = 4 << 10;
+pub(crate) const TLS_CONNECTION_BYTES: u64 = 32 << 10;
 /// A client that neither reads nor completes its request for this long is stuck.
 const STUCK_MICROS: u64 = 2_000_000;
 
@@ -29,7 +38,7 @@ pub struct MemoryLimit {
 impl MemoryLimit {
     /// For [the tree](Memory::needed), watches and connections. Beyond it the tree does not grow.
     pub fn budget(&self) -> u64 {
-        self.bytes.saturating_sub(BASE_BYTES) / 20 * 17
+        self.bytes.saturating_sub(BASE_BYTES) / 5 * 4
     }
 
     /// The share of the budget from which the server warns.
@@ -37,15 +46,10 @@ impl MemoryLimit {
         self.budget() / 5 * 4
     }
 
-    /// What watches may take beyond the budget, so that a full server still serves locks and caches, and takes over the clients of
-    /// a failed member. It overlaps the room for a second tree, which a server needs in full only while it has no clients.
-    fn watch_grace(&self) -> u64 {
-        self.bytes / 8
-    }
-
-    /// Connections may take twice this beyond the budget.
-    fn grace(&self) -> u64 {
-        self.bytes / 32
+    /// What watches and connections together may take beyond the budget, so that a full server still serves locks and caches, and
+    /// takes over the clients of a failed member.
+    fn client_reserve(&self) -> u64 {
+        self.bytes / 64 * 3
     }
 
     /// For the writes that this server's clients have in flight. Each is held several times, and by every member.
@@ -58,7 +62,12 @@ impl MemoryLimit {
     }
 
     pub(crate) fn backlog(&self) -> usize {
-        self.share(32)
+        self.share(64)
+    }
+
+    /// For the budget, its reserves and the spare memory together.
+    fn divisible(&self) -> u64 {
+        self.bytes.saturating_sub(BASE_BYTES + self.bytes / 16)
     }
 
     fn share(&self, divisor: u64) -> usize {
@@ -78,44 +87,72 @@ pub(crate) enum Window {
 
 #[derive(Debug)]
 struct Settings {
-    limit: MemoryLimit,
-    connection_bytes: u64,
+    first_limit: MemoryLimit,
     /// So that the largest request is served even if the tree is above the limit.
     buffers_min: u64,
+}
+
+/// Shares that do not depend on a limit, so that the simulator's small trees reach them.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct FixedShares {
+    pub second_tree: u64,
+    pub saved: u64,
 }
 
 /// Accounted bytes. The core publishes those of the tree and the watches. Without a limit, it allows everything.
 #[derive(Debug, Default)]
 pub(crate) struct MemoryState {
     settings: OnceLock<Settings>,
-    live: AtomicU64,
+    limit_bytes: AtomicU64,
+    /// The most that resident memory allows the tree to need.
+    backstop: AtomicU64,
     needed: AtomicU64,
     saved: AtomicU64,
     listings: AtomicU64,
     watches: AtomicU64,
-    pub connections: AtomicUsize,
+    /// The sum of the connections' charges.
+    pub connections: AtomicU64,
     /// The sum of all [`Buffered`], without shared buffers.
     buffers: AtomicUsize,
     pub held: Arc<HeldBuffers>,
     /// When a waiting read may next look for stuck clients, in microseconds.
     pub next_eviction: AtomicU64,
     pub in_flight: AtomicUsize,
+    /// What the snapshots in progress ask of writers. The core sets it.
+    pub snapshot_pause: SharedPause,
+    pub fixed_shares: OnceLock<FixedShares>,
 }
 
 impl MemoryState {
-    pub fn set_limit(&self, limit: MemoryLimit, has_tls: bool, frame_bytes_max: usize) {
-        let connection_bytes = if has_tls { TLS_CONNECTION_BYTES } else { CONNECTION_BYTES };
-        let buffers_min = limit.grace().max(4 * frame_bytes_max as u64);
-        self.settings.get_or_init(|| Settings { limit, connection_bytes, buffers_min });
+    pub fn set_limit(&self, limit: MemoryLimit, frame_bytes_max: usize) {
+        let buffers_min = 4 * frame_bytes_max as u64;
+        self.resize(limit.bytes);
+        self.set_backstop(None);
+        self.settings.get_or_init(|| Settings { first_limit: limit, buffers_min });
     }
 
     #[inline]
     pub fn limit(&self) -> Option<MemoryLimit> {
-        self.settings.get().map(|settings| settings.limit)
+        let first = self.settings.get()?.first_limit;
+        let bytes = self.limit_bytes.load(Relaxed);
+        Some(MemoryLimit { bytes, source: if bytes == first.bytes { first.source } else { "a resize" } })
+    }
+
+    pub fn resize(&self, limit_bytes: u64) {
+        self.limit_bytes.store(limit_bytes, Relaxed);
+    }
+
+    /// Returns whether it has changed.
+    pub fn set_backstop(&self, tree_bytes: Option<u64>) -> bool {
+        let bytes = tree_bytes.unwrap_or(u64::MAX);
+        self.backstop.swap(bytes, Relaxed) != bytes
+    }
+
+    pub fn backstop(&self) -> u64 {
+        self.backstop.load(Relaxed)
     }
 
     pub fn publish(&self, tree: Memory, watches: u64) {
-        self.live.store(tree.live, Relaxed);
         self.needed.store(tree.needed(), Relaxed);
         self.saved.store(tree.saved, Relaxed);
         self.listings.store(tree.listings, Relaxed);
@@ -123,8 +160,7 @@ impl MemoryState {
     }
 
     fn connection_bytes(&self) -> u64 {
-        let each = self.settings.get().map_or(CONNECTION_BYTES, |settings| settings.connection_bytes);
-        self.connections.load(Relaxed) as u64 * each
+        self.connections.load(Relaxed)
     }
 
     /// What counts against [`MemoryLimit::budget`], by use.
@@ -146,10 +182,20 @@ impl MemoryState {
         Some(self.limit()?.budget().saturating_sub(self.watches.load(Relaxed) + self.connection_bytes()))
     }
 
-    /// What the others leave to the watches. A tree that has outgrown the budget does not take their grace.
+    /// What small writes may add to a full tree.
+    pub fn write_reserve(&self) -> u64 {
+        self.limit().map_or(0, |limit| limit.bytes / 64)
+    }
+
+    /// For watches and connections. A tree that has outgrown the budget does not take their reserve.
+    fn clients_max(&self, limit: MemoryLimit) -> u64 {
+        limit.budget().saturating_sub(self.needed.load(Relaxed)) + limit.client_reserve()
+    }
+
+    /// Watches and connections each leave the other at least a sixth of their reserve.
     pub fn watches_max(&self) -> Option<u64> {
         let limit = self.limit()?;
-        Some(limit.budget().saturating_sub(self.needed.load(Relaxed) + self.connection_bytes()) + limit.watch_grace())
+        Some(self.clients_max(limit).saturating_sub(self.connection_bytes().max(limit.client_reserve() / 6)))
     }
 
     /// For the tree's encoded listings.
@@ -159,31 +205,78 @@ impl MemoryState {
 
     pub fn admits_connection(&self) -> bool {
         self.limit().is_none_or(|limit| {
-            let left = limit.budget().saturating_sub(self.needed.load(Relaxed));
-            // Watches beyond the budget are in their own grace.
-            self.connection_bytes() < left.saturating_sub(self.watches.load(Relaxed)) + 2 * limit.grace()
+            let watches = self.watches.load(Relaxed).max(limit.client_reserve() / 6);
+            self.connection_bytes() + watches < self.clients_max(limit)
         })
     }
 
-    /// Half of what is free, because buffers double when they grow. It includes the room for a second tree while that is unused.
+    /// The spare memory that listings leave.
+    fn spare(&self, limit: MemoryLimit) -> u64 {
+        limit.divisible().saturating_sub(self.used() + self.listings.load(Relaxed))
+    }
+
+    /// Half of the spare memory that saved nodes leave.
     pub fn buffers_max(&self) -> u64 {
-        self.half_of_rest(self.used().saturating_sub(self.live.load(Relaxed)) + self.saved.load(Relaxed))
+        self.part_of_spare(|_, spare| spare.saturating_sub(self.saved()) / 2)
     }
 
-    /// What may be queued for a learner. One that is receiving a snapshot will hold it together with two trees.
-    pub fn lag_max(&self, is_sending_snapshot: bool) -> u64 {
-        if is_sending_snapshot { self.half_of_rest(self.used()) } else { self.buffers_max() }
+    /// What may be queued for a learner: half of what saved nodes and buffers leave.
+    pub fn lag_max(&self) -> u64 {
+        self.part_of_spare(|_, spare| spare.saturating_sub(self.saved() + self.buffers()) / 2)
     }
 
-    /// Whether several snapshots in progress have saved more nodes than there is room for.
+    /// What a tree may take alongside the current one. The rest is for the transactions that follow its snapshot.
+    pub fn second_tree_max(&self) -> u64 {
+        match self.fixed_shares.get() {
+            Some(fixed) => fixed.second_tree,
+            None => self.part_of_spare(|limit, spare| spare.saturating_sub(self.saved() + limit.bytes / 8)),
+        }
+    }
+
+    /// For the transactions that a learner holds until it is synchronised, alongside a tree of this size.
+    pub fn catch_up_max(&self, tree_bytes: u64) -> u64 {
+        self.part_of_spare(|limit, _| limit.divisible().saturating_sub(tree_bytes).max(limit.bytes / 8))
+    }
+
+    pub fn saved(&self) -> u64 {
+        self.saved.load(Relaxed)
+    }
+
+    /// For the nodes that are saved for snapshots and large reads. It grows with each delete, whose node is merely moved.
+    fn saved_max(&self) -> u64 {
+        match self.fixed_shares.get() {
+            Some(fixed) => fixed.saved,
+            None => self.part_of_spare(|limit, spare| spare.saturating_sub(limit.bytes / 32)),
+        }
+    }
+
+    /// Whether snapshots should write their saved nodes first.
+    pub fn should_free_saved(&self) -> bool {
+        self.saved() > self.saved_max() / 16
+    }
+
+    /// The gaps leave room for the writes that are already in flight.
+    pub fn pause_for_saved(&self) -> WritePause {
+        if self.saved() == 0 {
+            return WritePause::None;
+        }
+
+        let saved_max = self.saved_max();
+        let margin = self.limit().map_or(saved_max, |limit| saved_max.min(limit.bytes / 8));
+        match saved_max.saturating_sub(self.saved()) {
+            left if left < margin / 2 => WritePause::All,
+            left if left < margin / 4 * 3 => WritePause::Large,
+            _ => WritePause::None,
+        }
+    }
+
     pub fn has_saved_too_much(&self) -> bool {
-        self.saved.load(Relaxed).saturating_sub(self.live.load(Relaxed)) / 2 > self.half_of_rest(self.used())
+        self.saved() > 0 && self.saved() > self.saved_max()
     }
 
-    fn half_of_rest(&self, taken: u64) -> u64 {
-        let taken = taken + self.listings.load(Relaxed);
-        let rest = |of: &Settings| (of.limit.bytes.saturating_sub(BASE_BYTES + taken) / 2).max(of.buffers_min);
-        self.settings.get().map_or(u64::MAX, rest)
+    fn part_of_spare(&self, part: impl FnOnce(MemoryLimit, u64) -> u64) -> u64 {
+        let Some((settings, limit)) = self.settings.get().zip(self.limit()) else { return u64::MAX };
+        part(limit, self.spare(limit)).max(limit.bytes / 32).max(settings.buffers_min)
     }
 
     /// Whether the connections' buffers exceed this fraction of their limit.
@@ -211,21 +304,18 @@ pub(crate) struct Buffered {
     outbox: AtomicUsize,
     /// Output that the core withholds until a sliced read is complete.
     backlog: AtomicUsize,
-    /// The full size of the shared buffers in its unsent output, which [`HeldBuffers`] counts.
-    shared: AtomicUsize,
     /// Since when it has held any, in microseconds.
     since: AtomicU64,
     /// When the client last made progress, in microseconds. The maximum while it waits for the server.
     pub progress_at: AtomicU64,
     pub has_unsent: AtomicBool,
     pub socket: Mutex<Weak<TcpStream>>,
-    pub is_evicted: AtomicBool,
 }
 
 impl Buffered {
-    /// The most that closing the connection frees.
+    /// Without shared buffers, which [`HeldBuffers`] counts.
     pub fn bytes(&self) -> usize {
-        self.own.load(Relaxed) + self.outbox.load(Relaxed) + self.backlog.load(Relaxed) + self.shared.load(Relaxed)
+        self.own.load(Relaxed) + self.outbox.load(Relaxed) + self.backlog.load(Relaxed)
     }
 
     pub fn is_stuck(&self, now: u64) -> bool {
@@ -239,12 +329,8 @@ impl Buffered {
         !socket.is_some_and(|socket| socket.is_draining(Duration::from_micros(STUCK_MICROS)))
     }
 
-    /// Large buffers that have been held for long go first.
-    pub fn weight(&self, now: u64) -> u128 {
-        self.bytes() as u128 * u128::from(self.age(now) + 1)
-    }
-
-    fn age(&self, now: u64) -> u64 {
+    /// For how long it has held any, in microseconds.
+    pub fn age(&self, now: u64) -> u64 {
         now.saturating_sub(self.since.load(Relaxed))
     }
 
@@ -256,14 +342,6 @@ impl Buffered {
     #[inline]
     pub fn set_own(&self, memory: &MemoryState, bytes: usize, now: impl FnOnce() -> u64) -> bool {
         self.set(&self.own, memory, bytes, now)
-    }
-
-    /// Call this after [`Buffered::set_own`], which starts the age.
-    #[inline]
-    pub fn set_shared(&self, bytes: usize) -> bool {
-        let before = self.shared.load(Relaxed);
-        self.shared.store(bytes, Relaxed);
-        bytes > before
     }
 
     pub fn set_backlog(&self, memory: &MemoryState, bytes: usize, now: impl FnOnce() -> u64) -> bool {

@@ -453,7 +453,9 @@ fn the_time_of_the_last_write_survives_a_snapshot() {
     assert_eq!(story.tree.last_write_time(), Some(Millis(3000)));
 
     let mut bytes = Vec::new();
-    story.tree.write_whole(&mut bytes);
+    let image = story.tree.freeze();
+    let mut cursor = story.tree.image_cursor(image);
+    story.tree.image_next(&mut cursor, &mut bytes, 1 << 20);
     let (loaded, _) = ImageLoader::load(options(), &bytes).unwrap();
     assert_eq!(loaded.tree.last_write_time(), Some(Millis(3000)));
 }
