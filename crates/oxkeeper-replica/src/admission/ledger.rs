@@ -117,7 +117,7 @@ impl Ledger {
         status.last_change = if last > applied { last } else { tree.last_change().min(last) };
         (status.last_logged, status.committed) = (last, self.committed.min(last));
         status.last_write_time = self.logged_write_time.or(tree.last_write_time());
-        status.node_count = tree.node_count().try_into().ok();
+        status.node_count = tree.node_count().try_into().ok().filter(|_| !tree.is_outline());
         status.terms.clone_from(&record.terms);
         status.checkpoints = checkpoints_of(tree).collect();
         status.checkpoints.drain(..status.checkpoints.len().saturating_sub(CHECKPOINTS_MAX));

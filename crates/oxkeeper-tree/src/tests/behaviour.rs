@@ -458,4 +458,7 @@ fn the_time_of_the_last_write_survives_a_snapshot() {
     story.tree.image_next(&mut cursor, &mut bytes, 1 << 20);
     let (loaded, _) = ImageLoader::load(options(), &bytes).unwrap();
     assert_eq!(loaded.tree.last_write_time(), Some(Millis(3000)));
+
+    story.tree.reduce_to_outline();
+    assert_eq!(story.tree.last_write_time(), Some(Millis(3000)));
 }
