@@ -72,7 +72,7 @@ impl fmt::Display for Misbehaved {
             Misbehaved::EpochFar { at_most, got } => write!(
                 f,
                 "expected an accepted epoch of at most {}, got {}: the peer is not a real member, or its acceptedEpoch file \
-                 is corrupt. In that case, restart it with an empty data directory",
+                 is corrupt. In that case, run `oxkeeper resolve --discard` there, which keeps a copy",
                 at_most.0, got.0
             ),
             Misbehaved::EpochsUsedUp { accepted } => write!(
