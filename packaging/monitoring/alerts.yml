@@ -114,6 +114,14 @@ groups:
           summary: "{{ $labels.instance }} and one of its peers hold different histories"
           description: One of them has the wrong data volume or membership, and stays out. The server log names it.
 
+      - alert: OxkeeperDigestMismatch
+        expr: oxkeeper_recovery_digest_mismatch == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} started from data that does not match its digests"
+          description: Writes may be missing. Compare the servers with `oxkeeper hash`.
+
       - alert: OxkeeperDiverged
         expr: increase(oxkeeper_divergences_total[1h]) > 0
         labels: {severity: critical}

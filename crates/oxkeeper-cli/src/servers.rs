@@ -38,6 +38,7 @@ pub struct Answer {
     pub znodes: i64,
     /// Known where the server answers `mntr`.
     pub watches: Option<i64>,
+    pub warning: Option<String>,
 }
 
 impl Report {
@@ -111,6 +112,7 @@ fn srvr(text: &str) -> Option<Answer> {
             "Zxid" => answer.zxid = i64::from_str_radix(value.trim_start_matches("0x"), 16).ok()?,
             "Mode" => answer.mode = value.to_owned(),
             "Node count" => answer.znodes = number(),
+            "Warning" => answer.warning = Some(value.to_owned()),
             _ => {}
         }
     }
@@ -137,6 +139,7 @@ mod tests {
             connections: 2,
             znodes: 7,
             watches: None,
+            warning: None,
         };
         assert_eq!(srvr(text), Some(due));
         assert_eq!(srvr("This ZooKeeper instance is not currently serving requests\n"), None);

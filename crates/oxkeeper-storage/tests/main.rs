@@ -1,6 +1,7 @@
 //! The integration tests form one target, so that they are compiled and linked once.
 
 mod accept_loss;
+mod continuity;
 mod crash;
 mod degraded;
 mod golden;

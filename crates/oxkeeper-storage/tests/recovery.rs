@@ -539,6 +539,8 @@ fn recent_transactions_start_after_a_gap() {
     let mut persister = server.persister(Zxid(5));
     persister.persist(&[Persist::Append { zxid: Zxid(6), txn: last.body }]).unwrap();
     persister.close().unwrap();
+    // Digests would prove that writes are missing, and recovery would fail.
+    server.options.tree.digest_enabled = false;
     let recovered = server.recover().unwrap();
     assert!(recovered.report.log.gap.is_some());
     assert_eq!(recovered.recent, Recent { txns: Vec::new(), after: Zxid(6) });

@@ -60,7 +60,7 @@ impl Tree {
         self.apply_txn(&entry.txn, &mut context, &mut applied);
         // Updated last, because one zxid covers a whole multi.
         self.last_processed = self.last_processed.max(zxid);
-        applied.digest = self.digest.after_txn(zxid, entry.digest.map(|d| (d.version, d.tree_digest)));
+        applied.digest = self.check_digest(zxid, entry.digest.map(|d| (d.version, d.tree_digest)));
         applied
     }
 

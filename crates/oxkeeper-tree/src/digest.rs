@@ -3,6 +3,8 @@
 //!
 //! The CRC of path and data is kept per node; a change of the stat alone then hashes 60 bytes, however large the data.
 
+use crate::charset::CharsetOffsets;
+use crate::tree::Tree;
 use oxkeeper_proto::txn::DIGEST_VERSION;
 use oxkeeper_types::limits::{DIGEST_LOG_ENTRIES_MAX, DIGEST_LOG_INTERVAL};
 use oxkeeper_types::{StatPersisted, Zxid};
@@ -74,6 +76,9 @@ pub(crate) struct DigestState {
     pub(crate) value: u64,
     /// The last transaction that may have changed the value, and the value after it.
     pub(crate) changed: (Zxid, u64),
+    /// `None` until a digest has differed from `value`.
+    pub(crate) charset_offsets: Option<CharsetOffsets>,
+    pub(crate) recovery_mismatch: Option<Zxid>,
     log: VecDeque<(Zxid, u64)>,
     mismatches: u64,
     /// From the trailer of a loaded snapshot: its nodes are a mixture of states until this zxid is replayed.
@@ -82,7 +87,16 @@ pub(crate) struct DigestState {
 
 impl DigestState {
     pub(crate) fn new(enabled: bool) -> DigestState {
-        DigestState { enabled, value: 0, changed: (Zxid::ZERO, 0), log: VecDeque::new(), mismatches: 0, awaited: None }
+        DigestState {
+            enabled,
+            value: 0,
+            changed: (Zxid::ZERO, 0),
+            charset_offsets: None,
+            recovery_mismatch: None,
+            log: VecDeque::new(),
+            mismatches: 0,
+            awaited: None,
+        }
     }
 
     pub(crate) fn replace(&mut self, old: u32, new: u32) {
@@ -103,44 +117,46 @@ impl DigestState {
         self.awaited = (self.enabled && zxid > Zxid::ZERO && zxid >= snapshot).then_some((zxid, version, digest));
     }
 
-    /// Follows one applied transaction (ZooKeeper's `DataTree.processTxn` end, `compareDigest`).
-    pub(crate) fn after_txn(&mut self, zxid: Zxid, expected: Option<(i32, u64)>) -> DigestCheck {
-        if !self.enabled || self.value != self.changed.1 {
-            self.changed = (zxid, self.value);
-        }
-        if !self.enabled {
-            return DigestCheck::Unchecked;
-        }
-        match self.awaited {
-            None => self.remember(zxid),
-            Some((awaited, version, digest)) if zxid == awaited => {
-                if version == DIGEST_VERSION && digest != self.value {
-                    self.mismatches += 1;
-                }
-                self.awaited = None;
-            }
-            // The awaited transaction does not exist. Checks resume here, whereas ZooKeeper never checks again.
-            Some((awaited, ..)) if zxid > awaited => self.awaited = None,
-            Some(_) => {}
-        }
-        match expected {
-            Some((DIGEST_VERSION, expected)) if self.awaited.is_none() => {
-                if expected == self.value {
-                    return DigestCheck::Match;
-                }
-                self.mismatches += 1;
-                DigestCheck::Mismatch { expected, actual: self.value }
-            }
-            _ => DigestCheck::Unchecked,
-        }
-    }
-
     fn remember(&mut self, zxid: Zxid) {
         if zxid.0 % DIGEST_LOG_INTERVAL == 0 {
             if self.log.len() == DIGEST_LOG_ENTRIES_MAX {
                 self.log.pop_front();
             }
             self.log.push_back((zxid, self.value));
+        }
+    }
+}
+
+impl Tree {
+    /// Follows one applied transaction (ZooKeeper's `DataTree.processTxn` end, `compareDigest`).
+    pub(crate) fn check_digest(&mut self, zxid: Zxid, expected: Option<(i32, u64)>) -> DigestCheck {
+        if !self.digest.enabled || self.digest.value != self.digest.changed.1 {
+            self.digest.changed = (zxid, self.digest.value);
+        }
+        if !self.digest.enabled {
+            return DigestCheck::Unchecked;
+        }
+        match self.digest.awaited {
+            None => self.digest.remember(zxid),
+            Some((awaited, version, digest)) if zxid == awaited => {
+                if version == DIGEST_VERSION && !self.matches_digest(digest) {
+                    self.digest.mismatches += 1;
+                }
+                self.digest.awaited = None;
+            }
+            // The awaited transaction does not exist. Checks resume here, whereas ZooKeeper never checks again.
+            Some((awaited, ..)) if zxid > awaited => self.digest.awaited = None,
+            Some(_) => {}
+        }
+        match expected {
+            Some((DIGEST_VERSION, expected)) if self.digest.awaited.is_none() => {
+                if self.matches_digest(expected) {
+                    return DigestCheck::Match;
+                }
+                self.digest.mismatches += 1;
+                DigestCheck::Mismatch { expected, actual: self.digest.value }
+            }
+            _ => DigestCheck::Unchecked,
         }
     }
 }

@@ -17,6 +17,7 @@
 mod acl_cache;
 mod apply;
 mod change;
+mod charset;
 mod compaction;
 mod container;
 mod content;

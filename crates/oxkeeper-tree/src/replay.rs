@@ -39,6 +39,18 @@ impl Tree {
         self.digest.changed = (zxid, self.digest.value);
     }
 
+    /// The zxid from which the digests in the data files differed from this tree when it was recovered. It is kept here so that it
+    /// ends when a leader's snapshot replaces the tree.
+    #[doc(hidden)]
+    pub fn recovery_mismatch(&self) -> Option<Zxid> {
+        self.digest.recovery_mismatch
+    }
+
+    #[doc(hidden)]
+    pub fn set_recovery_mismatch(&mut self, zxid: Option<Zxid>) {
+        self.digest.recovery_mismatch = zxid;
+    }
+
     /// Records the digest from a loaded snapshot's trailer. Checks are suspended until the transaction `zxid` is
     /// replayed, since a fuzzy snapshot is exact only from there. `snapshot` is the zxid in the file's name; an older
     /// digest is ignored.

@@ -240,6 +240,7 @@ impl Tree {
             let new = digest::node_digest_of(ContentCrc(self.record(id).content_crc), &self.stat_persisted(id));
             let old = std::mem::replace(&mut self.nodes.get_mut(id.0).digest, new as u32);
             self.digest.replace(old, new as u32);
+            self.add_to_charset_offsets(id, path);
         }
     }
 
@@ -247,6 +248,7 @@ impl Tree {
     pub(crate) fn change(&mut self, id: NodeId, path: &str, change: impl FnOnce(&mut Tree)) {
         self.save_for_images(id, false);
         self.save_for_views(id);
+        self.remove_from_charset_offsets(id, path);
         change(self);
         self.rehash(id, path);
     }
@@ -337,6 +339,7 @@ impl Tree {
         self.save_for_images(id, true);
         self.note_deleted_for_views(id);
         self.grow_ancestors(id, -1, -(self.record(id).content.data_len() as i64));
+        self.remove_from_charset_offsets(id, path);
         self.digest.replace(self.record(id).digest, 0);
         self.data_size -= (path::utf16_length(path) + self.record(id).content.data_len()) as i64;
         self.unlink_owner(id);

@@ -54,10 +54,11 @@ tests:
       - {series: process_max_fds, values: 1024x5}
       - {series: oxkeeper_certificate_expiry_timestamp_seconds, values: -1x5} # already expired
       - {series: oxkeeper_damaged_files, values: 1x5}
+      - {series: oxkeeper_recovery_digest_mismatch, values: 1x5}
       - {series: oxkeeper_disk_full, values: 1x5}
       - {series: 'oxkeeper_memory_used_bytes{part="tree"}', values: 50x5}
       - {series: 'oxkeeper_memory_used_bytes{part="watches"}', values: 31x5}
       - {series: oxkeeper_memory_budget_bytes, values: 100x5}
       - {series: oxkeeper_backup_safe_timestamp_seconds, values: -120x5}
     promql_expr_test:
-      - {expr: 'count(ALERTS{alertstate="firing"})', eval_time: 5m, exp_samples: [{labels: '{}', value: 17}]}
+      - {expr: 'count(ALERTS{alertstate="firing"})', eval_time: 5m, exp_samples: [{labels: '{}', value: 18}]}

@@ -18,6 +18,7 @@ import pytest
 
 from harness import wire
 from harness.launcher import Scope
+from harness.txnlog import flip_last_digest
 from harness.wire import Client
 
 from .processes import GUIDE, REPO, RULES, Exporter, Prometheus, Server, eventually, fetch
@@ -274,6 +275,22 @@ def test_standalone_run(e):
         eventually(lambda: fetch(e.follower.admin_port, "/readyz"))
 
     e.expect_once(diverge, Diverged=e.follower, DataReplaced=e.follower)
+
+
+def test_digest_mismatch(e):
+    e.follower.stop(signal.SIGTERM)
+    log = max((e.follower.dir / "datalog/version-2").glob("log.*"))
+    # Recovery skips the transactions that a snapshot holds.
+    for snapshot in (e.follower.dir / "data/version-2").glob("snapshot.*"):
+        if snapshot.suffix >= log.suffix:
+            snapshot.unlink()
+    flip_last_digest(log)
+    e.follower.start()
+    e.expect(e.traffic, DigestMismatch=[e.follower])
+
+    e.follower.stop()
+    flip_last_digest(log)
+    e.follower.start()
 
 
 def test_two_lost_volumes(e):

@@ -201,7 +201,7 @@ impl<'a> Recorder<'a> {
 
     /// Continues the newest segment. On failure the writer is dropped, since it may hold uncommitted transactions.
     fn catch_up(&mut self, stream: &mut dyn Stream, mut writer: SegmentWriter) -> Result<SegmentWriter> {
-        let &Segment { last_zxid: last, digest, last_txn_ms, .. } = writer.segment();
+        let &Segment { last_zxid: last, last_txn_ms, .. } = writer.segment();
         let mut is_same_history = resume_point(last) == last;
         let progress = Progress::new("Catching up", None);
         loop {
@@ -212,7 +212,9 @@ impl<'a> Recorder<'a> {
                     let entry = decode(&txn)?;
                     is_same_history = entry.header.zxid == last;
                     let is_other_txn = last_txn_ms.is_some_and(|time| time.0 != entry.header.time);
-                    if is_same_history && (is_other_txn || self.digest_matches(&entry, digest) == Some(false)) {
+                    if is_same_history
+                        && (is_other_txn || self.digest_matches(&entry, &mut writer.tree.lock()) == Some(false))
+                    {
                         return Err(self.foreign(format!("its data at {last} differs from the server's")));
                     }
                 }
@@ -238,7 +240,7 @@ impl<'a> Recorder<'a> {
                 Event::Idle => {}
                 Event::Txn(txn) => {
                     if let Some(entry) = apply(&mut tree, &txn)? {
-                        matches = self.digest_matches(&entry, tree.digest()).unwrap_or(matches);
+                        matches = self.digest_matches(&entry, &mut tree).unwrap_or(matches);
                         last_write = time_of(&entry);
                     }
                 }
@@ -329,7 +331,7 @@ impl<'a> Recorder<'a> {
 
     fn record(&self, writer: &mut SegmentWriter, txn: &Bytes) -> Result {
         let Some(entry) = apply(&mut writer.tree.lock(), txn)? else { return Ok(()) };
-        if self.digest_matches(&entry, writer.tree.lock().digest()) == Some(false) {
+        if self.digest_matches(&entry, &mut writer.tree.lock()) == Some(false) {
             return Err(digest_mismatch(entry.header.zxid));
         }
         writer.cover(time_of(&entry));
@@ -354,9 +356,9 @@ impl<'a> Recorder<'a> {
     }
 
     /// `None` if there is nothing to compare.
-    fn digest_matches(&self, entry: &TxnEntry, digest: u64) -> Option<bool> {
+    fn digest_matches(&self, entry: &TxnEntry, tree: &mut Tree) -> Option<bool> {
         let expected = entry.digest.filter(|digest| self.options.check_digests && digest.version == DIGEST_VERSION);
-        expected.map(|expected| expected.tree_digest == digest)
+        expected.map(|expected| tree.matches_digest(expected.tree_digest))
     }
 }
 

@@ -50,6 +50,11 @@ async fn status(shell: &mut Shell, _: Arguments) -> Outcome {
     let reports = query(shell, &[]).await?;
     show(shell, &reports, None);
     shell.printer.end_answer();
+    for report in &reports {
+        if let Ok(Answer { warning: Some(warning), .. }) = &report.answer {
+            shell.printer.err(&escaped(&format!("warning: {}: {warning}", report.server)));
+        }
+    }
     warn_of_members(shell, &reports).await;
     let silent = reports.iter().filter(|report| report.answer.is_err()).count();
     match silent {
@@ -73,6 +78,11 @@ async fn warn_of_members(shell: &Shell, reports: &[Report]) {
                 let zxid = row["zxid"].as_str().map_or(String::new(), |zxid| format!("; its last zxid is {zxid}"));
                 let warning = format!("warning: server {} {}{zxid}", text(&row["server"]), text(&row["problem"]));
                 shell.printer.err(&escaped(&warning));
+            }
+            for row in rows(&result).iter().filter(|row| answers().all(|answer| answer.id != row["server"].as_i64())) {
+                if let Some(warning) = row["warning"].as_str() {
+                    shell.printer.err(&escaped(&format!("warning: server {}: {warning}", text(&row["server"]))));
+                }
             }
         }
         Err(failure) if unseen.len() > reports.len() - answers().count() => shell.printer.err(&escaped(&format!(

@@ -253,6 +253,9 @@ fn status(reporter: &Reporter, info: &ServerInfo, clients: bool, out: &mut Strin
         let sizes = &reporter.metrics.core.proposals;
         writeln!(out, "Proposal sizes last/min/max: {}/{}/{}", sizes.last(), sizes.min(), sizes.max())?;
     }
+    if let Some(warning) = reporter.warning() {
+        writeln!(out, "Warning: {warning}")?;
+    }
     Ok(())
 }
 

@@ -112,6 +112,16 @@ pub struct TreeFigures {
 }
 
 impl Reporter {
+    pub(crate) fn recovery_mismatch(&self) -> Option<Zxid> {
+        self.serving.handover.read().tree.recovery_mismatch()
+    }
+
+    /// What an operator must know about a server that serves nevertheless.
+    pub(crate) fn warning(&self) -> Option<String> {
+        let zxid = self.recovery_mismatch()?;
+        Some(format!("its data does not match its digests from zxid {zxid} on, so writes may be missing"))
+    }
+
     pub fn is_serving(&self) -> bool {
         self.serving.is_serving()
     }

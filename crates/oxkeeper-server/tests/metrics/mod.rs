@@ -33,6 +33,7 @@ const MOVED_ELSEWHERE: &[(&str, &str)] = &[
     ("../oxkeeper/tests/routines.rs", "oxkeeper_possible_losses_total"),
     ("../oxkeeper/tests/local_sessions.rs", "local_sessions"),
     ("../oxkeeper/tests/scripted_leaders.rs", "digest_mismatches_count"),
+    ("../../tests/ensemble/test_digests.py", "oxkeeper_recovery_digest_mismatch"),
     ("../../tests/server/admin/test_transfer.py", "oxkeeper_leader_transfers_total"),
     ("../../tests/ensemble/failover/test_failover.py", "oxkeeper_leader_changes_total"),
     ("../../tests/server/admin/test_http.py", "insecure_admin_count"),

@@ -6,6 +6,7 @@
 //! |---|---|
 //! | [`identity`] | The `.history` file: which history this directory holds |
 //! | [`anchor`] | Binds that file to the data |
+//! | `continuity` | Finds transactions that are missing between two epochs |
 //! | [`degraded`] | Starts a member that has lost synced data, without a vote |
 //! | [`gap`] | Refills a gap in the log from a peer |
 //! | [`rollback`] | Lets members vote again after all were restored from a copy |
@@ -16,6 +17,7 @@
 
 pub mod accept_loss;
 pub mod anchor;
+mod continuity;
 pub mod degraded;
 pub mod gap;
 pub mod identity;

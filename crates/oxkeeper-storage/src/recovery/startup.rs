@@ -11,7 +11,7 @@ use crate::epoch_file::{read_epoch, write_epoch};
 use crate::error::{GAP_ADVICE, StorageError, StorageResult};
 use crate::last_synced::{self, LastSynced};
 use crate::log::RawRecord;
-use crate::log::order::is_next_number;
+use crate::log::order::{comes_next, is_next_number};
 use crate::log::reader::last_logged_zxid;
 use crate::log::replay::{Gap, LogReport, Range, replay_log};
 use crate::log::truncate::history_before;
@@ -19,6 +19,7 @@ use crate::names::{
     ACCEPTED_EPOCH, CURRENT_EPOCH, Dirs, INITIALIZE, SnapshotFile, is_tmp_name, list_logs, list_snapshots,
     looks_like_log, looks_like_snapshot, tmp_name,
 };
+use crate::recovery::continuity::Continuity;
 use crate::recovery::gap::Hole;
 use crate::recovery::replaced::Replaced;
 use crate::snapshot::{self, LoadedSnapshot, SnapshotOptions, looks_valid, write_frozen};
@@ -325,7 +326,7 @@ fn replay(
     if let Some(digest) = loaded.trailers.digest {
         if digest.zxid == after && after > Zxid::ZERO {
             let comparable = digest.version == DIGEST_VERSION && tree.options().digest_enabled;
-            if comparable && digest.digest != tree.digest() {
+            if comparable && !tree.matches_digest(digest.digest) {
                 report.digest_mismatch = Some(after);
             }
         } else {
@@ -341,6 +342,7 @@ fn replay(
         first: None,
         digest_matched: false,
         digest_mismatch: None,
+        continuity: Continuity::new(after, report.digest_mismatch.is_some(), options.epochs),
     };
     tail.after = after;
     let snapshots: Vec<Zxid> = list_snapshots(disk, &dirs.snapshots)?.iter().map(|snapshot| snapshot.zxid).collect();
@@ -356,25 +358,25 @@ fn replay(
     if let Some(Gap { path, after, found }) = &report.log.gap {
         // With `.lastSynced`, every transaction is logged, so any gap is a loss, even beyond the recorded zxid
         // (simulator seed 95816).
-        if synced != Zxid::NONE {
+        if synced != Zxid::NONE || (!comes_next(*after, *found) && replayer.continues_another_tree()) {
             let (path, last, got) = (path.clone(), *after, *found);
             return Err(StorageError::Gap { path, offset: 0, last, got, advice: GAP_ADVICE });
         }
         tail.forget_before(*found);
     }
     // Zxids show no gap between epochs. But if the log does not reach back to the snapshot and no digest in it fits, it
-    // continues some other snapshot. Any other mismatch is only reported, as in ZooKeeper.
+    // continues some other snapshot.
     if let (Some(got), Some(path)) = (replayer.first, report.log.files.first())
         && options.epochs
         && *path == dirs.log_path(got)
         && !is_next_number(after, got)
         // Nothing precedes the first transaction of the first leader. An older release's blank snapshot has another digest.
         && (after, got) != (Zxid::ZERO, Zxid::new(Epoch(1), 1))
-        && replayer.digest_mismatch.is_some()
-        && !replayer.digest_matched
+        && replayer.continues_another_tree()
     {
         return Err(StorageError::Gap { path: path.clone(), offset: 0, last: after, got, advice: GAP_ADVICE });
     }
+    replayer.continuity.refuse_gap(disk, dirs)?;
     if options.epochs && report.log.transactions == 0 && report.log.last_logged.is_some_and(|last| last < after) {
         // An interrupted installation of a leader's snapshot leaves such logs, and they may belong to another history.
         // Once more transactions follow, the break would be undetectable and learners would get them as committed
@@ -386,6 +388,7 @@ fn replay(
     report.refused = replayer.refused;
     report.digest_mismatch = report.digest_mismatch.or(replayer.digest_mismatch);
     report.snapshot_digest_missed = replayer.tree.is_awaiting_snapshot_digest();
+    replayer.tree.set_recovery_mismatch(replayer.continuity.lasting_mismatch());
     Ok(replayer.tree)
 }
 
@@ -435,9 +438,16 @@ struct Replayer {
     first: Option<Zxid>,
     digest_matched: bool,
     digest_mismatch: Option<Zxid>,
+    continuity: Continuity,
 }
 
 impl Replayer {
+    /// Whether no digest in the log matches, for a reason other than the charset of the JVM that wrote it.
+    fn continues_another_tree(&mut self) -> bool {
+        let never_matches = self.digest_mismatch.is_some() && !self.digest_matched;
+        never_matches && (self.continuity.lacks_a_write() || !self.tree.digest_depends_on_charset())
+    }
+
     fn replay(&mut self, path: &Path, record: &RawRecord) -> StorageResult<()> {
         let (bytes, max) = (record.body.len(), self.record_bytes_max);
         if bytes > max {
@@ -453,7 +463,9 @@ impl Replayer {
                      so that this server resyncs from its ensemble",
         })?;
         let mismatches = self.tree.digest_mismatches();
+        self.continuity.before_txn(&self.tree, path, record, &entry.txn);
         let outcome = self.tree.replay(&entry);
+        self.continuity.after_txn(path, outcome.digest);
         self.first.get_or_insert(record.zxid);
         self.digest_matched |= outcome.digest == DigestCheck::Match;
         self.refused += u64::from(outcome.refused);

@@ -439,3 +439,62 @@ fn readers_on_other_threads_may_share_the_tree() {
     fn check<T: Send + Sync>(_: &T) {}
     check(&Tree::new(options()));
 }
+
+/// The digest of a JVM that encodes the non-ASCII paths as given.
+fn digest_with_paths(tree: &Tree, encoded: &[(&str, &[u8])]) -> u64 {
+    let mut digest = tree.digest();
+    for (path, bytes) in encoded {
+        let Some(node) = tree.node(path) else { continue };
+        let content = [bytes, node.data().unwrap_or_default()].concat();
+        digest += node_digest_of(ContentCrc(crc32fast::hash(&content)), &node.stat_persisted());
+        digest -= u64::from(node.digest());
+    }
+    digest
+}
+
+#[test]
+fn digests_match_in_the_charsets_of_other_locales() {
+    let ascii: [(&str, &[u8]); 3] = [("/é", b"/?"), ("/é/a", b"/?/a"), ("/é/a/ü日", b"/?/a/??")];
+    let latin1: [(&str, &[u8]); 3] = [("/é", b"/\xe9"), ("/é/a", b"/\xe9/a"), ("/é/a/ü日", b"/\xe9/a/\xfc?")];
+    let txns = [
+        create("/é", Some(b"one"), open_acl(), false),
+        create("/é/a", None, open_acl(), false),
+        create("/é/a/ü日", Some(b"two"), open_acl(), true),
+        create("/zookeeper/é", None, open_acl(), false),
+        Txn::SetData { op: OpCode::SetData, path: "/é/a".into(), data: Some("three".into()), version: 1 },
+        Txn::SetAcl { path: "/é".into(), acl: read_by("ann:x"), version: 1 },
+        Txn::CloseSession { paths: None },
+        Txn::Delete { op: OpCode::Delete, path: "/é/a".into() },
+        Txn::Delete { op: OpCode::Delete, path: "/é".into() },
+    ];
+
+    for first_compared in 0..txns.len() {
+        let mut story = Fixture::new();
+        for (index, txn) in txns.iter().enumerate() {
+            assert!(!story.apply(txn.clone()).is_refused());
+            if index < first_compared {
+                continue;
+            }
+
+            for encoded in [&ascii[..], &latin1, &[]] {
+                let digest = digest_with_paths(&story.tree, encoded);
+                assert!(story.tree.matches_digest(digest), "{txn:?}");
+                assert!(!story.tree.matches_digest(digest + 1), "{txn:?}");
+            }
+            assert_eq!(story.tree.digest_depends_on_charset(), story.tree.contains("/é"));
+        }
+    }
+}
+
+#[test]
+fn other_data_under_a_non_ascii_path_is_a_mismatch() {
+    let mut leader = Fixture::new();
+    leader.create("/é", Some(b"right"));
+    let digest = digest_with_paths(&leader.tree, &[("/é", b"/?")]);
+
+    for (data, is_same) in [(b"right", true), (b"wrong", false)] {
+        let mut follower = Fixture::new();
+        follower.create("/é", Some(data));
+        assert_eq!(follower.tree.matches_digest(digest), is_same);
+    }
+}

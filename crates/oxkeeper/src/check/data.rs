@@ -20,6 +20,7 @@ struct Outcome {
     nodes: usize,
     memory_needed: u64,
     needs_peers: bool,
+    digest_mismatch: Option<Zxid>,
     repairs: Vec<Finding>,
 }
 
@@ -32,7 +33,7 @@ pub fn check(files: &FileOptions, config: &Path, out: &mut Section) -> Option<u6
             outcome = recover(files);
         }
     }
-    let Outcome { last, nodes, memory_needed, needs_peers, repairs } = match outcome {
+    let Outcome { last, nodes, memory_needed, needs_peers, digest_mismatch, repairs } = match outcome {
         Ok(outcome) => outcome,
         Err(error) => {
             let error = error.to_string().replace(ZOO_CFG, &quoted_path(config));
@@ -45,6 +46,11 @@ pub fn check(files: &FileOptions, config: &Path, out: &mut Section) -> Option<u6
     if needs_peers {
         out.fail(format!(
             "{dir} is damaged: the server could not vote until the others repair it; run `oxkeeper verify`"
+        ));
+    } else if let Some(zxid) = digest_mismatch {
+        out.fail(format!(
+            "{dir} does not match its digests from zxid {zxid} on, so writes may be missing. Compare the servers with \
+             `oxkeeper hash`, and see \"Digest mismatches\" in the restore guide"
         ));
     } else if last.0 <= 0 {
         out.warn(format!("{dir} holds no transactions; check dataDir unless this server is new"));
@@ -63,6 +69,7 @@ fn recover(files: &FileOptions) -> Result<Outcome, StorageError> {
         nodes: recovered.tree.node_count(),
         memory_needed: recovered.tree.memory().needed(),
         needs_peers: recovered.report.wound.is_some(),
+        digest_mismatch: recovered.tree.recovery_mismatch(),
         repairs: recovered.report.findings().into_iter().filter(|finding| finding.weight > Weight::Usual).collect(),
     })
 }

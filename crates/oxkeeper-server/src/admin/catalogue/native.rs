@@ -159,6 +159,11 @@ pub(super) const METRICS: &[Metric] = &[
         Gauge(|s| s.metrics.core.rotten_files.load(Relaxed) as i64),
     ),
     metric(
+        "oxkeeper_recovery_digest_mismatch",
+        "1 if the tree that this server recovered differs from the digests in its files.",
+        Gauge(|s| s.reporter.recovery_mismatch().is_some().into()),
+    ),
+    metric(
         "oxkeeper_audit_records_dropped_total",
         "Audit records that could not be written.",
         Counter(|s| s.metrics.audit_lines_dropped.load(Relaxed)),

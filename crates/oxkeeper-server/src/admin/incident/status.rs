@@ -25,6 +25,7 @@ impl Service {
             "mode": mode_name(status.mode),
             "zxid": status.zxid.to_string(),
             "problem": problem,
+            "warning": self.reporter.warning(),
             "enforce_quota": self.server().options.enforce_quota,
         })
     }
