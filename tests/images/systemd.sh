@@ -49,13 +49,22 @@ prints STOPPED on zkServer.sh --config /own stop
 on test ! -e /usr/logs
 ok "without the unit, zkServer.sh runs the server itself"
 
+on sh -ec 'cp /etc/oxkeeper/zoo.cfg /own/standalone.cfg
+  printf "initLimit=10\nsyncLimit=5\nstandaloneEnabled=false\nserver.1=127.0.0.1:2888:3888\n" >>/etc/oxkeeper/zoo.cfg
+  ! systemctl start oxkeeper 2>/dev/null'
+on sh -c 'echo 1 >/var/lib/oxkeeper/myid'
+eventually prints ^active property ActiveState
+on cp /own/standalone.cfg /etc/oxkeeper/zoo.cfg
+ok "the server starts once a missing myid arrives"
+
 start_with() { on sh -c "echo $1 >>/etc/oxkeeper/zoo.cfg; ! systemctl restart oxkeeper 2>/dev/null"; }
 start_with clientPortAddress=late.invalid
 prints '^1$' property ExecMainStatus
 eventually prints '^[1-9]' property NRestarts
 start_with tickTime=soon
-prints ^failed property ActiveState
+eventually prints '^2$' property ExecMainStatus
+prints ^activating property ActiveState
 errors=$(on journalctl --unit oxkeeper --priority err --output cat)
 [[ $errors == *'Invalid config'* && $errors != *INFO* && $errors != *'<3>'* ]]
-ok "a name that does not resolve is retried; an invalid configuration is an error in the journal, and is not"
+ok "a name that does not resolve is retried; so is an invalid configuration, which is an error in the journal"
 docker rm --force host >/dev/null
