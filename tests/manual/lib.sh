@@ -4,22 +4,41 @@
 # A page describes the hosts zk1 to zk5. Here each host is a temporary directory and a set of free loopback ports, and `localize`
 # maps the page's paths and addresses to them. Nothing else in a command changes.
 set -Eeuo pipefail
-repo=$PWD
+export repo=$PWD
 page=$repo/docs/guide/$0.md
-work=$(mktemp -d)
+export work=/tmp/work
 output=$work/output
 export JAVA_TOOL_OPTIONS='-Dzookeeper.admin.serverAddress=127.0.0.1 -Dzookeeper.admin.serverPort=0'
+# The commands that `procedure` makes fail.
+step_commands=(chown cp find helm install kadmin kubectl mkdir mktemp mv openssl oxkeeper scp sudo systemctl tar)
 page_ports=(2181 2281 2888 3888)
 mapfile -t free_ports < <("$repo/tests/manual/free-ports" 20)
 
 fail() { echo "$*" >&2; exit 1; }
 skip() { echo "$*"; exit 77; }
 
-# on N: continues on host zkN. $root is its file system. All hosts share the working directory and /backup.
+# on N: continues on host zkN. $root is its file system, with the permissions of the Debian package. All hosts share the working directory.
 on() {
-  host=$1 root=$work/zk$1
-  mkdir -p "$root"/{etc,var/lib,var/log}/{oxkeeper,zookeeper} "$root"/{opt,tmp,var/backups}
+  host=$1
+  export root=$work/zk$1
+  [ ! -d "$root" ] || return 0
+
+  sudo install -d "$root"/{etc/default,etc/zookeeper,opt,var/backups}
+  sudo install -d -m 1777 "$root/tmp"
+  sudo install -d -g oxkeeper -m 775 "$root/etc/oxkeeper"
+  sudo install -d -o oxkeeper "$root/var/lib/oxkeeper-backup"
+  sudo install -d -o oxkeeper -g oxkeeper -m 750 "$root"/var/{lib,log}/oxkeeper
+  sudo install -d -o zookeeper -g zookeeper -m 750 "$root"/var/{lib,log}/zookeeper
 }
+
+# write_file FILE [MODE]: saves standard input as root.
+write_file() { sudo install -D -m "${2:-644}" /dev/stdin "$1"; }
+write_myid() { write_file "$root/var/lib/oxkeeper/myid" <<<"$host"; }
+write_config() { localize | write_file "$root/etc/oxkeeper/zoo.cfg"; }
+append_config() { sudo tee -a "$root/etc/oxkeeper/zoo.cfg" >/dev/null; }
+
+# stand_in COMMAND: installs the script on standard input where sudo finds it too.
+stand_in() { { echo '#!/bin/bash -eu'; cat; } | write_file "$work/bin/$1" 755; }
 
 # port PORT [N]: the free port that stands for PORT on host zkN (default: the current host).
 port() {
@@ -39,7 +58,7 @@ localize() {
   done
   for p in "${page_ports[@]}"; do rules+=(-e "s/\b$p\b/$(port "$p")/g"); done
   sed -E "${rules[@]}" -e 's/\bzk[1-5]([: ][0-9]{5})/localhost\1/g' \
-    -e "s#$start/(etc|var|opt|tmp|srv|mnt|usr/local)\b#\1$root/\2#g" -e "s#$start/(backups?)\b#\1$work/\2#g"
+    -e "s#$start/(etc|var|opt|tmp|srv|mnt|usr/local|backups?)\b#\1$root/\2#g"
 }
 
 # Prints "LINE<tab>HEADING" for each block of the language $1.
@@ -70,6 +89,39 @@ section() {
   cat "$output"
 }
 
+# procedure HEADING [N [AFTER_FAILURE...]]: like `section`, for a block that must stop at its first failure. Runs it once for each
+# command that it calls, with that call failing, and then without a fault. AFTER_FAILURE checks or resets the host in between.
+procedure() {
+  local step status
+  block sh "$1" "${2:-}" >"$work/block.sh"
+  sed "s/^/zk$host\$ /" "$work/block.sh"
+
+  for ((step = 1; ; step++)); do
+    run_with_failing_step $step
+    [ "$(wc -l <"$work/steps-run")" -ge $step ] || break
+
+    [ "$(wc -l <"$work/steps-run")" -eq $step ] || fail "'$1' continued after a failure: $(tail -n +$step "$work/steps-run")"
+    [ "$status" -ne 0 ] || fail "'$1' hid the failure of: $(tail -n 1 "$work/steps-run")"
+    "${@:3}"
+  done
+
+  cat "$output"
+  [ $step -gt 1 ] || fail "'$1' has no step that could fail"
+  [ "$status" -eq 0 ] || fail "'$1' exited with status $status"
+}
+
+# Runs the block as if it were pasted into a terminal, without this shell's options, and sets $status.
+run_with_failing_step() {
+  local name
+  install -m 666 /dev/null "$work/steps-run"
+  install -m 644 /dev/stdin "$work/failing-step" <<<"$1"
+  for name in "${step_commands[@]}"; do ln -s "$repo/tests/manual/step" "$work/steps/$name"; done
+
+  status=0
+  bash -c "$(declare -f); $(<"$work/block.sh")" >"$output" 2>&1 || status=$?
+  rm "$work"/steps/*
+}
+
 # printed REGEX: the last section printed a matching line.
 printed() { grep -Eq -- "$1" "$output" || fail "the last section did not print: $1"; }
 
@@ -85,33 +137,6 @@ eventually() {
 # serving [N]: the server on zkN serves clients on its plaintext port.
 serving() { [[ $(oxkeeper 4lw 127.0.0.1 "$(port 2181 "${1:-$host}")" srvr) == *Mode:* ]]; }
 
-sudo() {
-  [ "$1" != -u ] || shift 2
-  "$@"
-}
-
-# Stands in for systemd: start, stop or restart oxkeeper on the current host. Like the unit, a start waits until the ports are open.
-systemctl() {
-  local pid
-  case $* in
-    'start oxkeeper' | 'enable --now oxkeeper')
-      oxkeeper server "$root/etc/oxkeeper/zoo.cfg" >>"$root/journal.out" 2>&1 &
-      pid=$!
-      echo $pid >"$root/unit.pid"
-      until ZOOCFGDIR=$root/etc/oxkeeper oxkeeper healthcheck --live >/dev/null 2>&1; do
-        kill -0 $pid || return 1
-        sleep 0.1
-      done ;;
-    'stop oxkeeper')
-      [ -f "$root/unit.pid" ] || return 0
-      pid=$(<"$root/unit.pid")
-      rm "$root/unit.pid"
-      if kill "$pid"; then wait "$pid"; fi ;;
-    'restart oxkeeper') systemctl stop oxkeeper && systemctl start oxkeeper ;;
-    *) fail "the test has no stand-in for: systemctl $*" ;;
-  esac
-}
-
 require_all_blocks_ran() {
   local line heading
   while read -r line heading; do
@@ -119,33 +144,25 @@ require_all_blocks_ran() {
   done < <(list_blocks sh)
 }
 
-# Stops background jobs, and daemons that left a *.pid file below $work.
-clean_up() {
-  local status=$? pid
+print_logs_on_failure() {
+  local status=$?
   trap - ERR
   set +e
   exec >&3 2>&3
   if [ $status -ne 0 ] && [ $status -ne 77 ]; then
-    find "$work" -name '*.out' -exec tail -v -n 12 {} +
+    sudo find "$work" -name '*.out' -exec tail -v -n 12 {} +
     tail -v -n 40 "$output"
   fi
-  exec 2>/dev/null
-  while read -r pid; do
-    grep -qF "$work" "/proc/$pid/cmdline" && kill -KILL "$pid"
-  done < <(find "$work" -name '*.pid' -exec awk 1 {} +)
-  for pid in $(jobs -rp); do kill -KILL "$pid"; done
-  wait
-  rm -rf "$work"
   exit $status
 }
 
 exec 3>&1
-trap clean_up EXIT
+trap print_logs_on_failure EXIT
 trap 'exit 130' INT TERM
 trap 'echo "exit status $?: $BASH_COMMAND" >&3' ERR
-mkdir "$work"/{bin,home,backup,backups}
+mkdir -p "$work"/{bin,home,steps}
 "$OXKEEPER_BIN" install-links "$work/bin" >/dev/null
 ln -sf "$OXKEEPER_BIN" "$work/bin/oxkeeper"
-PATH=$work/bin:$PATH
+ln -s "$repo/tests/manual/systemctl" "$work/bin"
 cd "$work/home"
 on 1

@@ -16,7 +16,9 @@ struct Page(std::vec::IntoIter<&'static str>);
 
 impl Page {
     fn new() -> Page {
-        let offline = |line: &'static str| line.starts_with("oxkeeper changes").then_some(line);
+        let offline = |line: &'static str| {
+            line.strip_prefix("sudo -u oxkeeper ").filter(|line| line.starts_with("oxkeeper changes"))
+        };
         Page(Vec::from_iter(PAGE.lines().filter_map(|line| line.strip_prefix("> ").or(offline(line)))).into_iter())
     }
 

@@ -9,7 +9,7 @@ for n in 1 2 3; do eventually serving $n; done
 section Verify
 printed '^Mode: leader'
 printed '^Created /hello'
-section Secure
+procedure Secure
 anonymous() { oxkeeper cli -server "localhost:$(port 2181 1)" "$@"; }
 anonymous create /application
 is_refused() { if anonymous "$@"; then fail "an anonymous client may run: $*"; fi; }

@@ -1,6 +1,6 @@
 # shellcheck shell=bash disable=SC2154
 on 1
-localize >"$root/etc/oxkeeper/zoo.cfg" <<EOF
+write_config <<EOF
 initLimit=10
 syncLimit=5
 dataDir=/var/lib/oxkeeper
@@ -9,13 +9,14 @@ clientPortAddress=127.0.0.1
 server.1=zk1:2888:3888
 standaloneEnabled=false
 EOF
-echo 1 >"$root/var/lib/oxkeeper/myid"
-systemctl start oxkeeper
+write_myid
+sudo systemctl start oxkeeper
 eventually serving
 oxkeeper cli -server "127.0.0.1:$(port 2181)" --quiet create /saved
-logged() { [[ $(oxkeeper txnlog "$root/var/lib/oxkeeper/version-2/log.100000001") == *closeSession* ]]; }
+logged() { [[ $(sudo oxkeeper txnlog "$root/var/lib/oxkeeper/version-2/log.100000001") == *closeSession* ]]; }
 eventually logged
-section "Copy the files"
+procedure "Copy the files" 1 sudo rm -rf "$root/backup/monday"
+! bash "$work/block.sh" || fail "a second copy overwrote the first"
 section "Verify"
 printed '^fine$'
 section "File tools"

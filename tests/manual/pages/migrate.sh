@@ -2,12 +2,12 @@
 # Three ZooKeeper 3.9.5 servers become Oxkeeper and return. Each stage adds a node, and one session lives through all of them.
 for command in java dpkg-deb; do command -v $command >/dev/null || skip "$command is not installed"; done
 "$repo/tests/reference/zookeeper" 3.9.5 --classpath >/dev/null || skip "ZooKeeper 3.9.5 is not available"
-"$repo/packaging/build" --binary "$OXKEEPER_BIN" --out .
+cp /tmp/packages/oxkeeper-*.tar.gz .
 
 for n in 1 2 3; do
   on $n
-  echo $n >"$root/var/lib/zookeeper/myid"
-  localize >"$root/etc/zookeeper/zoo.cfg" <<END
+  write_file "$root/var/lib/zookeeper/myid" <<<$n
+  localize <<END | write_file "$root/etc/zookeeper/zoo.cfg"
 tickTime=2000
 initLimit=30
 syncLimit=15
@@ -19,17 +19,17 @@ server.2=zk2:2888:3888;2181
 server.3=zk3:2888:3888;2181
 END
   # Maven has ZooKeeper's jars but not its scripts. The subshell stays to reap the JVM, which init may not do in a container.
-  install -D /dev/stdin "$root/opt/zookeeper/bin/zkServer.sh" <<END
+  write_file "$root/opt/zookeeper/bin/zkServer.sh" 755 <<END
 #!/bin/sh
 pid_file=$root/var/lib/zookeeper/zookeeper_server.pid
 export SERVER_JVMFLAGS='-XX:TieredStopAtLevel=1 -XX:+UseSerialGC'
 case \$3 in
-  start) ("$repo/tests/reference/zookeeper" 3.9.5 "\$2/zoo.cfg" & echo \$! >\$pid_file; wait) >>$root/java.out 2>&1 & ;;
+  start) ("$repo/tests/reference/zookeeper" 3.9.5 "\$2/zoo.cfg" & echo \$! >\$pid_file; wait) >>$root/var/log/zookeeper/java.out 2>&1 & ;;
   stop) kill \$(cat \$pid_file) && rm \$pid_file ;;
 esac
 END
-  "$root/opt/zookeeper/bin/zkServer.sh" --config "$root/etc/zookeeper" start
-  section Install
+  sudo -u zookeeper "$root/opt/zookeeper/bin/zkServer.sh" --config "$root/etc/zookeeper" start
+  procedure Install 1 sudo rm -rf "$root/opt/oxkeeper"
 done
 
 all_serving() { serving 1 && serving 2 && serving 3; }
@@ -40,7 +40,7 @@ nodes=(/session)
 finish_stage() {
   local node
   eventually all_serving
-  [[ $(readlink "/proc/$(<"$root/var/lib/zookeeper/zookeeper_server.pid")/exe") == */$1 ]] || fail "zk$host does not run $1"
+  [[ $(sudo readlink "/proc/$(sudo cat "$root/var/lib/zookeeper/zookeeper_server.pid")/exe") == */$1 ]] || fail "zk$host does not run $1"
   nodes+=("/$1-$host")
   cli create "${nodes[-1]}" >/dev/null
   for node in "${nodes[@]}"; do cli stat "$node" >/dev/null; done
@@ -59,21 +59,22 @@ exec 4>commands
 echo 'create -e /session' >&4
 eventually cli stat /session
 
-install() { command install "${@/#zookeeper/$UID}"; }
 section "Take a backup"
 printed 'safe through'
 
 order_leader_last
 for n in $order; do
   on "$n"
-  section "Replace one server"
+  section "Replace one server" 1
   printed '^GO'
+  procedure "Replace one server" 2
+  section "Replace one server" 3
   finish_stage oxkeeper
 done
 order_leader_last
 for n in $order; do
   on "$n"
-  section "Roll back"
+  procedure "Roll back"
   finish_stage java
 done
 

@@ -4,8 +4,8 @@ has_only_the_backup() { [ "$(cli ls /)" = '[saved, zookeeper]' ] || fail "zk$hos
 
 for id in 1 2 3; do
   on $id
-  echo $id >"$root/var/lib/oxkeeper/myid"
-  localize >"$root/etc/oxkeeper/zoo.cfg" <<EOF
+  write_myid
+  write_config <<EOF
 tickTime=2000
 initLimit=10
 syncLimit=5
@@ -16,25 +16,25 @@ server.1=zk1:2888:3888
 server.2=zk2:2888:3888
 server.3=zk3:2888:3888
 EOF
-  systemctl start oxkeeper
+  sudo systemctl start oxkeeper
 done
 for id in 1 2 3; do eventually serving $id; done
 
 on 1
 cli create /saved
-logged() { [[ $(oxkeeper txnlog "$root/var/lib/oxkeeper/version-2/log.100000001") == *closeSession* ]]; }
+logged() { [[ $(sudo oxkeeper txnlog "$root/var/lib/oxkeeper/version-2/log.100000001") == *closeSession* ]]; }
 eventually logged
 mkdir "$work/copy"
-cp "$root"/var/lib/oxkeeper/version-2/{snapshot,log}.* "$work/copy"
+sudo bash -c "cp -p $root/var/lib/oxkeeper/version-2/{snapshot,log}.* $work/copy"
 
 # Only two of the three members are restored from the copy.
 for id in 1 2 3; do on $id; cli create /later$id; done
-for id in 1 2 3; do on $id; systemctl stop oxkeeper; done
+for id in 1 2 3; do on $id; sudo systemctl stop oxkeeper; done
 for id in 1 2; do
   on $id
-  rm "$root"/var/lib/oxkeeper/version-2/*
-  cp "$work"/copy/* "$root/var/lib/oxkeeper/version-2"
-  systemctl start oxkeeper
+  sudo bash -c "rm $root/var/lib/oxkeeper/version-2/*"
+  sudo cp -p "$work"/copy/* "$root/var/lib/oxkeeper/version-2"
+  sudo systemctl start oxkeeper
 done
 eventually grep -q 'server 3 may hold more' "$root/journal.out"
 ZXID=$(grep -Eo 'keep 0x[0-9a-f]+' "$root/journal.out" | tail -n 1 | cut -d ' ' -f 2)
@@ -44,21 +44,21 @@ for id in 1 2; do on $id; eventually serving; has_only_the_backup; done
 
 # The third returns with the writes that the others gave up.
 on 3
-systemctl start oxkeeper
+sudo systemctl start oxkeeper
 eventually serving
 has_only_the_backup
-grep -q /later3 "$root"/var/lib/oxkeeper/version-2/replaced-*/log.* || fail "zk3 has kept no copy"
+sudo bash -c "grep -q /later3 $root/var/lib/oxkeeper/version-2/replaced-*/log.*" || fail "zk3 has kept no copy"
 
 # Its volume then holds the data of an unrelated server.
-systemctl stop oxkeeper
-rm -r "$root/var/lib/oxkeeper/version-2"
-sed -i.member '/^server\./d' "$root/etc/oxkeeper/zoo.cfg"
-systemctl start oxkeeper
+sudo systemctl stop oxkeeper
+sudo rm -r "$root/var/lib/oxkeeper/version-2"
+sudo sed -i.member '/^server\./d' "$root/etc/oxkeeper/zoo.cfg"
+sudo systemctl start oxkeeper
 eventually serving
 cli create /unrelated
-systemctl stop oxkeeper
-mv "$root/etc/oxkeeper/zoo.cfg.member" "$root/etc/oxkeeper/zoo.cfg"
-systemctl start oxkeeper
+sudo systemctl stop oxkeeper
+sudo mv "$root/etc/oxkeeper/zoo.cfg.member" "$root/etc/oxkeeper/zoo.cfg"
+sudo systemctl start oxkeeper
 eventually grep -q 'A quorum serves the other history' "$root/journal.out"
 section "Discard a server's data"
 printed '/replaced-'

@@ -3,12 +3,12 @@
 command -v openssl >/dev/null || skip "openssl is not installed"
 
 all_serving() { serving 1 && serving 2 && serving 3; }
-configure() { block properties "$@" >>"$root/etc/oxkeeper/zoo.cfg"; }
+configure() { block properties "$@" | append_config; }
 open_tls_port() {
   configure "Encrypt client connections"
-  echo secureClientPortAddress=127.0.0.1 >>"$root/etc/oxkeeper/zoo.cfg"
+  echo secureClientPortAddress=127.0.0.1 | append_config
 }
-refuse_plaintext() { sed -i '/^portUnification/d' "$root/etc/oxkeeper/zoo.cfg"; }
+refuse_plaintext() { sudo sed -i '/^portUnification/d' "$root/etc/oxkeeper/zoo.cfg"; }
 
 # roll COMMAND...: runs the command on each host in turn and restarts its server.
 roll() {
@@ -16,7 +16,7 @@ roll() {
   for n in 3 2 1; do
     on $n
     "$@"
-    systemctl restart oxkeeper
+    sudo systemctl restart oxkeeper
     eventually all_serving
   done
 }
@@ -30,8 +30,8 @@ presents() {
 section "Create certificates" 1
 for id in 3 2 1; do
   on $id
-  echo $id >"$root/var/lib/oxkeeper/myid"
-  localize >"$root/etc/oxkeeper/zoo.cfg" <<EOF
+  write_myid
+  write_config <<EOF
 dataDir=/var/lib/oxkeeper
 preAllocSize=64
 tickTime=2000
@@ -44,7 +44,7 @@ server.2=zk2:2888:3888
 server.3=zk3:2888:3888
 EOF
   section "Create certificates" 2
-  systemctl start oxkeeper
+  sudo systemctl start oxkeeper
 done
 eventually all_serving
 
@@ -65,7 +65,9 @@ roll configure "Encrypt quorum connections" 2
 roll refuse_plaintext
 zk set /secret changed
 
-section "Rotate certificates"
+is_unchanged() { sudo cmp "$root/etc/oxkeeper/$1" "before-$1"; }
+sudo cp "$root/etc/oxkeeper/server.pem" before-server.pem
+procedure "Rotate certificates" 1 is_unchanged server.pem
 eventually presents zk1.pem
 [ "$(zk --quiet get /secret)" = changed ] || fail "the owner cannot read /secret after the rotation"
 
@@ -76,8 +78,13 @@ check_revocation() {
 is_revoked() { ! oxkeeper 4lw localhost "$(port 2281)" srvr --tls-ca server-ca.pem --tls-cert "$1"; }
 roll check_revocation
 CLIENT_JVMFLAGS=-Dzookeeper.ssl.crl.location=crls.pem zk set /secret checked
-section "Revoke certificates" 2
+sudo cp "$root/etc/oxkeeper/crls.pem" before-crls.pem
+undo_revocation() {
+  is_unchanged crls.pem
+  : >client-ca.index
+}
+procedure "Revoke certificates" 2 undo_revocation
 eventually is_revoked app.pem
 ! is_revoked zk2.pem || fail "a certificate that is not revoked was rejected"
 sed '/^clientPort/d' "$root/etc/oxkeeper/zoo.cfg" >tls-only.cfg
-oxkeeper healthcheck --ready --config tls-only.cfg
+sudo oxkeeper healthcheck --ready --config tls-only.cfg

@@ -11,9 +11,9 @@ eventually all_serving
 oxkeeper cli -server "localhost:$(port 2181)" create /kept
 for n in 1 2 3; do
   on $n
-  before=$(<"$root/unit.pid")
-  section Upgrade
-  [ "$(<"$root/unit.pid")" != "$before" ] || fail "zk$n was not restarted"
+  before=$(<"$root/oxkeeper.pid")
+  procedure Upgrade
+  [ "$(<"$root/oxkeeper.pid")" != "$before" ] || fail "zk$n was not restarted"
   eventually all_serving
   oxkeeper cli -server "localhost:$(port 2181)" stat /kept
 done
@@ -28,3 +28,8 @@ curl() { command curl --noproxy '*' "${@/localhost:8080/127.0.0.1:$admin_port}";
 section 'Move the leader' 2
 printed '"leader_id" : 3'
 eventually leads 3
+
+# tests/packages/chart-cluster tests the effect of these commands.
+stand_in kubectl <<<true
+stand_in helm <<<true
+page=$repo/docs/guide/kubernetes.md procedure "Grow the volumes"
