@@ -22,6 +22,7 @@ server.1=zk1:2888:3888
 server.2=zk2:2888:3888
 server.3=zk3:2888:3888
 CONFIG
+  [ $id -ne 3 ] || localize <<<dataLogDir=/var/lib/oxkeeper/logs | append_config
   sudo systemctl start oxkeeper
 done
 for id in 1 2 3; do eventually serving $id; done
@@ -39,10 +40,14 @@ has_lost_no_log() { [ -z "$(log_checksums | comm -13 - "$work/logs-before")" ] |
 
 cli set /app/config bad
 for id in 1 2 3; do on $id; section "Restore copied files" 1; done
+# zk3 has a dataLogDir, so its operator edits the block.
+cp "$page" zk1.md
+cp "$page" zk2.md
+sed 's#^  logs=.*#&/logs#' "$page" >zk3.md
 for id in 1 2 3; do
   on $id
   log_checksums >"$work/logs-before"
-  procedure "Restore copied files" 2 has_lost_no_log
+  page=zk$id.md procedure "Restore copied files" 2 has_lost_no_log
   has_lost_no_log
 done
 all_are_good
