@@ -33,6 +33,7 @@ impl Service {
             "problem": problem,
             // Admission does not update it for each write.
             "history": member.filter(|member| !member.is_serving).as_ref().map(describe),
+            "warning": self.reporter.warning(),
             "enforce_quota": self.server().options.enforce_quota,
         })
     }
