@@ -163,6 +163,7 @@ impl Ensemble {
     pub fn drive(&mut self, cx: &mut Step, service: &mut Service, event: impl Into<Event>) {
         self.consensus.zab_mut().handle(cx.now.monotonic, event, &mut self.outputs);
         cx.signals.query_oracle |= std::mem::take(&mut self.outputs.query_oracle);
+        cx.signals.is_role_ending = self.zab().is_role_ending();
         let mut ordered = std::mem::take(&mut self.outputs.ordered);
         ordered.drain(..).for_each(|output| self.dispatch(cx, service, output));
         self.outputs.ordered = ordered;

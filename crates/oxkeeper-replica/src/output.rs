@@ -48,6 +48,10 @@ pub struct Signals {
     /// A new monotonic time from which no request may get a response. The I/O layer must store it before it processes
     /// [`Control::Serve`].
     pub lease_end: Option<Millis>,
+    /// Set from the commit of a reconfiguration until the end of the role that it supersedes. Meanwhile the I/O layer
+    /// sends responses, but otherwise acts as in [`Mode::Looking`], so that the new membership is never served in the old
+    /// role.
+    pub is_role_ending: bool,
     pub admission: AdmissionEffects,
     #[doc(hidden)]
     pub leases: LeaseEffects,

@@ -350,6 +350,9 @@ impl<R: CoreReplica + 'static> EventLoop<R> {
 
     fn deliver(&mut self, began: u64) {
         let EventLoop { effects: Effects { io: out, signals, .. }, links, dirty, share, outboxes, .. } = self;
+        if signals.is_role_ending {
+            share.serving.mode.set(Mode::Looking);
+        }
         outboxes.deliver(links, out, &mut signals.reads.served, began, dirty);
         if let Some(accepts_writes) = signals.keeper_writes.take() {
             share.port.on_new_leader(accepts_writes);
@@ -359,6 +362,7 @@ impl<R: CoreReplica + 'static> EventLoop<R> {
             let (conn, notice) = match *control {
                 Control::Established { conn, session, timeout } => (conn, Notice::Established { session, timeout }),
                 Control::Close { conn, reason } => (conn, Notice::Close(reason)),
+                Control::Serve { .. } if signals.is_role_ending => continue,
                 Control::Serve { mode } => {
                     self.share.serving.mode.set(mode);
                     self.began_serving = !matches!(mode, Mode::Looking | Mode::ReadOnly);

@@ -131,6 +131,9 @@ impl Follower {
     pub fn serves_as_observer(&self) -> bool {
         matches!(self.phase, Phase::Inform(_))
     }
+    pub fn is_switching(&self) -> bool {
+        self.switch.is_some()
+    }
     pub fn standing(&self) -> report::Standing {
         let phase = match self.phase {
             Phase::Dialling | Phase::Discovery(_) => report::Phase::Discovery,

@@ -21,6 +21,15 @@ impl Zab {
         self.proposed_ensemble().is_some() || matches!(&self.role, Role::Leading(leader) if leader.has_successor())
     }
 
+    /// Whether a committed reconfiguration has changed this server's role or leader, and the old role has yet to end.
+    pub fn is_role_ending(&self) -> bool {
+        match &self.role {
+            Role::Looking(_) => false,
+            Role::Leading(leader) => leader.has_successor(),
+            Role::Following(follower) => follower.is_switching(),
+        }
+    }
+
     /// Whether `link` is an open connection between a leader, or a candidate, and a learner.
     pub fn has_link(&self, link: LinkId) -> bool {
         match &self.role {
