@@ -6,7 +6,7 @@ use crate::lease_io::LeaseEvent;
 use crate::read::pipelined::PipelinedRead;
 use bytes::Bytes;
 use oxkeeper_proto::client::ConnectRequest;
-use oxkeeper_tree::{ImageId, Tree};
+use oxkeeper_tree::{ImageId, ImageMark, Tree};
 use oxkeeper_types::persist::Persisted;
 use oxkeeper_types::{ConnId, Id, Millis, OpCode, SessionId, Xid, Zxid};
 use std::sync::Arc;
@@ -31,6 +31,11 @@ pub enum Event {
     DiskRoom(Option<u64>),
     /// The most that the tree may [need](oxkeeper_tree::Memory::needed) from now on, if its memory is limited.
     MemoryBudget(Option<u64>),
+    /// The memory limit has changed. See [`oxkeeper_zab::Zab::limit_history`].
+    HistoryLimit {
+        bytes: usize,
+        observer_master_bytes: Option<usize>,
+    },
     /// The response to [`crate::Signals::query_oracle`]: whether this server may serve without the other voter.
     Oracle {
         is_granted: bool,
@@ -45,11 +50,19 @@ pub enum Event {
     /// End a session for an authorised caller, as if it had expired. It has no effect during a change of leader, so the
     /// caller repeats it until the session is gone.
     KillSession(SessionId),
+    /// Reduce the tree to [an outline](Tree::is_outline), to make room for the one in the pending [`Input::StateReplaced`].
+    DropTree,
+    /// An image's only cursor has come this far, so the nodes that were saved for it can be freed.
+    ImageWritten(ImageMark),
     Admission(AdmissionEvent),
     #[doc(hidden)]
     Lease(LeaseEvent),
     #[doc(hidden)]
     Read(Box<PipelinedRead>),
+    /// The bytes of transactions up to which small writes continue once the disk is full.
+    DiskReserve(u64),
+    /// What small writes may add to the tree once the memory is full.
+    MemoryReserve(u64),
 }
 
 impl From<Input> for Event {

@@ -1,6 +1,6 @@
 //! Estimates the memory that the tree takes, in constant time and including the allocator's rounding.
 
-use crate::content::{Content, Modified, SHARED_BYTES_MIN};
+use crate::content::{Content, Modified, SEPARATE_BYTES_MIN};
 use crate::node::{Extension, Record};
 use crate::segment::Segment;
 use crate::slab::Slab;
@@ -9,14 +9,13 @@ use oxkeeper_types::Acl;
 
 /// A node's slot, and its entry in an index that is half full.
 const SLOT_BYTES: usize = Slab::<Record>::SLOT_BYTES + 16;
-/// The mean of a slot and a pre-image, so that twice [`Memory::live`] covers a tree whose every node is saved.
-const NODE_BYTES: usize = (SLOT_BYTES + PRE_IMAGE_BYTES) / 2;
-/// A pre-image and its entry in the image's table.
-pub(crate) const PRE_IMAGE_BYTES: usize = 112;
+/// A pre-image and its entries in the image's table and queue.
+pub(crate) const PRE_IMAGE_BYTES: usize = 128;
 /// The session table's entry, and those of the expiry buckets.
 const SESSION_BYTES: usize = 128;
 /// The pointer to a shared buffer, and the block with its reference counts.
 const SHARING_BYTES: usize = 64;
+const OS_PAGE_BYTES: usize = 4 << 10;
 
 /// The memory of a tree, in bytes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -24,23 +23,23 @@ const SHARING_BYTES: usize = 64;
 pub struct Memory {
     /// Nodes, ACLs and sessions: what a copy of the tree would take.
     pub live: u64,
-    /// The slots of deleted nodes, which only new nodes can reuse.
+    /// The slots of deleted nodes, until new nodes reuse them or [`Tree::compact`] frees them.
     pub vacant: u64,
-    /// The old states of nodes that have changed since a snapshot in progress began.
+    /// The old states of nodes that have changed since a snapshot or a large read in progress began.
     pub saved: u64,
     /// Encoded listings, which [`Tree::trim_listings`] bounds.
     pub listings: u64,
 }
 
 impl Memory {
-    /// With room for a second copy, which receiving a snapshot needs, and writing one while every node changes.
+    /// What counts against a server's memory budget.
     pub fn needed(&self) -> u64 {
-        2 * self.live + self.vacant
+        self.live + self.vacant
     }
 }
 
 /// The block that mimalloc or jemalloc uses for `bytes`: four sizes for each power of two.
-fn block_bytes(bytes: usize) -> usize {
+pub(crate) fn block_bytes(bytes: usize) -> usize {
     bytes.next_multiple_of((bytes.next_power_of_two() / 8).clamp(16, 64 << 10))
 }
 
@@ -48,8 +47,9 @@ fn block_bytes(bytes: usize) -> usize {
 pub(crate) fn content_bytes(content: &Content) -> usize {
     let head = content.name().len() + size_of::<Modified>();
     match content.data_len() {
-        data @ ..SHARED_BYTES_MIN => block_bytes(head + data),
-        data => block_bytes(head) + SHARING_BYTES + block_bytes(data),
+        data @ ..SEPARATE_BYTES_MIN => block_bytes(head + data),
+        // The rest of a large block is never written, so it does not become resident.
+        data => block_bytes(head) + SHARING_BYTES + block_bytes(data).min(data.next_multiple_of(OS_PAGE_BYTES)),
     }
 }
 
@@ -63,14 +63,15 @@ impl Tree {
     pub fn memory(&self) -> Memory {
         let (nodes, extensions) = (self.nodes.len(), self.extensions.len());
         let extension_bytes = Slab::<Extension>::SLOT_BYTES;
-        let slots = nodes * NODE_BYTES + extensions * extension_bytes + self.sessions.len() * SESSION_BYTES;
-        let vacant = (self.nodes.slots() as usize - nodes) * SLOT_BYTES
-            + (self.extensions.slots() as usize - extensions) * extension_bytes;
+        let slots = nodes * SLOT_BYTES + extensions * extension_bytes + self.sessions.len() * SESSION_BYTES;
+        let vacant = self.nodes.vacant() * SLOT_BYTES + self.extensions.vacant() * extension_bytes;
         let segments = self.segments.slab.len() * Slab::<Segment>::SLOT_BYTES;
+        let for_images: usize = self.images.iter().map(|image| image.saved.bytes).sum();
+        let for_views: usize = self.views.iter().map(|(_, undo)| undo.bytes).sum();
         Memory {
             live: (slots + segments + self.content_bytes + self.acls.bytes()) as u64,
             vacant: vacant as u64,
-            saved: self.images.iter().map(|image| image.saved_bytes as u64).sum(),
+            saved: (for_images + for_views) as u64,
             listings: self.segments.cached_bytes() as u64,
         }
     }
@@ -112,5 +113,13 @@ mod tests {
         tree.thaw(image);
         apply(&mut tree, Txn::Delete { op: OpCode::Delete, path });
         assert_eq!(tree.memory(), Memory { vacant: SLOT_BYTES as u64, ..empty });
+    }
+
+    #[test]
+    fn common_sizes_lose_little_to_rounding() {
+        for size in [2 << 10, 4000, 4 << 10, 8 << 10, 10_000, 32_000, 32 << 10, 100_000, 300_000, 1_000_000] {
+            let bytes = content_bytes(&Content::new("node-0000000001", None, Some(&vec![0; size])));
+            assert!((size..size + size / 20).contains(&bytes), "{size} bytes take {bytes}");
+        }
     }
 }

@@ -6,6 +6,7 @@ use super::io_thread::{Buffers, SUBMITTED_BYTES_MAX};
 use super::large_read::LargeRead;
 use super::port::{ClientPort, Command};
 use super::protocol::{Action, Message, ProtocolError, Request, write_status};
+use super::restriction::is_watch_denied;
 use crate::observability::metrics::bump;
 use crate::shared::connection::order::{Class, InCore};
 use crate::shared::core_queue::CoreEvent;
@@ -62,15 +63,6 @@ fn is_window_full(port: &ClientPort) -> bool {
         || memory.in_flight.load(Relaxed) > IN_FLIGHT_BYTES_MAX && port.serving.role() != Mode::Standalone
 }
 
-/// Clients ignore the error of a setWatches, and would wait for events that never come.
-#[inline]
-pub(super) fn check_restored(op: OpCode, done: ReadDone) -> Result<(), End> {
-    if done.error == ErrorCode::NotReadOnly && matches!(op, OpCode::SetWatches | OpCode::SetWatches2) {
-        return Err(End::Because("there is no memory for its watches (memoryLimitInMb)".into()));
-    }
-    Ok(())
-}
-
 /// Logs a read that failed through the client's fault, if the error code does not explain it.
 #[inline]
 pub(crate) fn log_refused_read(session: SessionId, op: OpCode, done: ReadDone) {
@@ -119,7 +111,7 @@ impl Connection {
                     Ok(false)
                 }
                 Message::Request(request) => {
-                    match if has_limits { self.pace(port, scratch, &request, out) } else { Ok(true) } {
+                    match if has_limits { self.pace(port, scratch, &request) } else { Ok(true) } {
                         Ok(true) => self.take_request(port, scratch, request, now, &mut reading, out),
                         other => other,
                     }
@@ -136,7 +128,7 @@ impl Connection {
                     self.work += REQUEST_WORK;
                     reading.tally.taken += 1;
                     if has_limits {
-                        self.pacing.on_request_taken();
+                        self.pacing.on_request_taken(length);
                     }
                 }
                 Ok(false) => break Ok(()),
@@ -386,7 +378,10 @@ impl Connection {
             return Ok(has_begun);
         };
         self.delayed_read = None;
-        check_restored(op, done).inspect_err(|_| out.truncate(start))?;
+        if is_watch_denied(done) {
+            out.truncate(start);
+            return Err(self.deny_watch(port));
+        }
         self.work += work;
         reading.tally.read(op, xid, body);
         reading.tally.sample(&mut scratch.sampler, request, response_bytes, work);

@@ -6,7 +6,9 @@ mod leases;
 mod outboxes;
 mod probe;
 mod read_metrics;
+pub(crate) mod reclaim;
 pub mod replica;
+mod saved_nodes;
 mod transfer;
 
 #[doc(hidden)]

@@ -1,7 +1,7 @@
 //! Memory budgets that the workload's tree outgrows for part of a run.
 //!
-//! The rule `Memory`: a leader proposes no create while its tree is at the ceiling of its budget, and a standalone server
-//! none at the budget itself. `FullDisk` checks what is refused, and `Liveness` that writes resume.
+//! The rule `Memory`: without a reserve for small writes, a leader proposes no create while its tree is at the ceiling of its
+//! budget, and a standalone server none at the budget itself. `FullDisk` checks what is refused, and `Liveness` that writes resume.
 
 use crate::mutants::Mutant;
 use crate::random::Random;
@@ -10,6 +10,7 @@ use crate::workload::Locks;
 use oxkeeper_proto::txn::{Txn, TxnEntry};
 use oxkeeper_replica::Mode;
 use oxkeeper_replica::space::memory_ceiling;
+use oxkeeper_server::settings::ServerSettings;
 use oxkeeper_tree::Tree;
 use oxkeeper_types::persist::Persist;
 use std::ops::Range;
@@ -23,12 +24,24 @@ pub(crate) fn is_limited(options: &RunOptions) -> bool {
     is_drawn && options.locks == Locks::None
 }
 
+/// In some runs there is no room for a second tree, and little for the nodes that snapshots save.
+pub(crate) fn limit_spare(options: &RunOptions, settings: &mut ServerSettings) {
+    let r = &mut Random::new(options.seed, "spare memory");
+    if options.wide && options.planted.is_none() && r.chance(40) {
+        let second_tree = r.below(3000);
+        let saved = r.between(2000, 16_000) + 8 * options.knobs.data_bytes as u64;
+        settings.set_memory_shares(second_tree, saved);
+    }
+}
+
 /// One process's budget.
 pub(crate) struct Budget {
     /// In microseconds. It ends before the faults do.
     period: Range<u64>,
     /// What the tree may grow by once the period has begun.
     growth: u64,
+    /// For small writes.
+    pub reserve: u64,
     bytes: Option<u64>,
     is_ignored: bool,
 }
@@ -38,11 +51,13 @@ impl Budget {
     pub fn of(options: &RunOptions, machine: usize) -> Option<Budget> {
         let (r, span) = (&mut Random::new(options.seed, "memory budgets"), options.duration_ms * 1000);
         let machines = if r.chance(50) { u64::MAX } else { r.draw() };
-        let (start, growth) = (r.between(span / 20, span / 2), r.below(2000));
+        let (start, growth) = (r.between(span / 20, span / 2), r.below(1000));
         let (period, is_ignored) = (start..start + r.between(span / 20, span / 4), options.planted.is_some());
+        let reserve = if is_ignored { 0 } else { *r.pick(&[0, 0, 4 << 10, 32 << 10]) };
         (is_limited(options) && (machines >> machine) & 1 == 1).then_some(Budget {
             period,
             growth,
+            reserve,
             bytes: None,
             is_ignored,
         })
@@ -56,7 +71,7 @@ impl Budget {
 
     /// Checks the disk requests of one step.
     pub fn check(&self, tree: &Tree, requests: &[Persist], mode: impl FnOnce() -> Mode) -> Result<(), String> {
-        let Some(budget) = self.bytes.filter(|_| !requests.is_empty()) else { return Ok(()) };
+        let Some(budget) = self.bytes.filter(|_| self.reserve == 0 && !requests.is_empty()) else { return Ok(()) };
         let creates = |request: &Persist| {
             let Persist::Append { txn, .. } = request else { return false };
             TxnEntry::read(txn).is_ok_and(|entry| matches!(entry.txn, Txn::Create { .. }))
