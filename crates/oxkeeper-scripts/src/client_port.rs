@@ -29,14 +29,28 @@ const NO_CLIENT_PORT: &str = "Unable to find either secure or unsecure client po
 
 /// Searches this configuration file. As in ZooKeeper, an unreadable one has no port.
 pub fn find(config: &Path) -> Search {
-    let file = ZooCfg::read(config).unwrap_or_default();
+    search(config, &mut None)
+}
+
+/// The port, or why there is none.
+pub(crate) fn require(config: &Path) -> Result<ClientPort, String> {
+    let mut unreadable = None;
+    let Search { notes, found } = search(config, &mut unreadable);
+
+    let not_configured = || format!("{}: there is no client port; {}", config.display(), notes.join(" "));
+    found.ok_or_else(|| unreadable.unwrap_or_else(not_configured))
+}
+
+/// Stores the error in `unreadable` if a file cannot be read.
+pub(crate) fn search(config: &Path, unreadable: &mut Option<String>) -> Search {
+    let file = read_or_empty(config, unreadable);
     let mut search = Search::default();
     let host = file.value("clientPortAddress").unwrap_or("localhost");
     if let Some(port) = file.value("clientPort").and_then(|port| port.parse().ok()) {
         search.found = Some(ClientPort { host: host.to_owned(), port, is_secure: false });
         return search;
     }
-    search.found = of_server_line(&file, host, &mut search.notes);
+    search.found = of_server_line(&file, host, &mut search.notes, unreadable);
     if search.found.is_none() {
         search.notes.push(TO_SECURE);
         let host = file.value("secureClientPortAddress").unwrap_or("localhost").to_owned();
@@ -49,10 +63,26 @@ pub fn find(config: &Path) -> Search {
     search
 }
 
+fn read_or_empty(path: &Path, unreadable: &mut Option<String>) -> ZooCfg {
+    ZooCfg::read(path).unwrap_or_else(|error| {
+        *unreadable = Some(error);
+        ZooCfg::default()
+    })
+}
+
 /// The part after the semicolon of `server.N=host:port:port;[host:]port`, where N is the server's own id.
-fn of_server_line(file: &ZooCfg, host: &str, notes: &mut Vec<&'static str>) -> Option<ClientPort> {
+fn of_server_line(
+    file: &ZooCfg,
+    host: &str,
+    notes: &mut Vec<&'static str>,
+    unreadable: &mut Option<String>,
+) -> Option<ClientPort> {
     let data = file.value("dataDir").unwrap_or_default();
-    let text = read_text(&Path::new(data).join("myid")).ok().flatten().unwrap_or_default();
+    let myid = Path::new(data).join("myid");
+    let text = read_text(&myid).map(Option::unwrap_or_default).unwrap_or_else(|error| {
+        *unreadable = Some(format!("{}: cannot read the server's ID: {error}", myid.display()));
+        String::new()
+    });
     let Some(id) = text.lines().next().and_then(|line| line.trim().parse::<i64>().ok()) else {
         notes.push(NO_MYID);
         return None;
@@ -61,7 +91,7 @@ fn of_server_line(file: &ZooCfg, host: &str, notes: &mut Vec<&'static str>) -> O
     let listen = |file: &ZooCfg| Some(file.value(&key)?.rsplit_once(';')?.1.trim().to_owned());
     let listen = listen(file).or_else(|| {
         notes.push(TO_DYNAMIC);
-        listen(&ZooCfg::read(Path::new(file.value("dynamicConfigFile")?)).ok()?)
+        listen(&read_or_empty(Path::new(file.value("dynamicConfigFile")?), unreadable))
     });
     let found = listen.and_then(|listen| {
         let (host, port) = listen.rsplit_once(':').unwrap_or((host, &listen));

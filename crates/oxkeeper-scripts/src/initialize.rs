@@ -74,7 +74,7 @@ fn usage(environment: &Environment) -> String {
 
 fn initialize(task: &Task) -> Result<(), String> {
     let config = Path::new(&task.config);
-    if !config.exists() {
+    if matches!(config.try_exists(), Ok(false)) {
         return Err(format!("Unable to find config file at {}", task.config));
     }
     let zoo_cfg = ZooCfg::read(config)?;

@@ -1,6 +1,7 @@
 //! `oxkeeper install-links`: creates the links through which the binary runs as ZooKeeper's scripts.
 
 use crate::{fail, say};
+use oxkeeper_storage::check_access;
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -32,6 +33,7 @@ pub fn install(dir: &Path, names: &[&str], replace: bool) -> ExitCode {
 }
 
 fn target(dir: &Path) -> Result<PathBuf, String> {
+    check_access(dir)?;
     if !dir.is_dir() {
         return Err(format!("{}: expected a directory, such as /usr/local/bin; create it first", dir.display()));
     }

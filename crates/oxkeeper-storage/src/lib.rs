@@ -8,6 +8,7 @@
 //! - Lost, replaced and foreign data: [`recovery`].
 //! - Maintenance: [`purge`] and [`scrub`].
 
+mod access;
 pub mod dir_lock;
 pub mod disk;
 pub mod epoch_file;
@@ -30,6 +31,8 @@ pub mod snapshot;
 pub mod space;
 mod staged_disk;
 
+#[doc(hidden)]
+pub use access::check_access;
 pub use dir_lock::DirLock;
 pub use disk::{Disk, DiskFile};
 pub use error::{StorageError, StorageResult};

@@ -3,7 +3,7 @@
 use crate::console::Stopped;
 use oxkeeper_storage::names::{ACCEPTED_EPOCH, CURRENT_EPOCH, DEGRADED_MARKER, LAST_SYNCED, VERSION_DIR};
 use oxkeeper_storage::recovery::replaced;
-use oxkeeper_storage::{DirLock, Dirs, RecoverOptions};
+use oxkeeper_storage::{DirLock, Dirs, RecoverOptions, check_access};
 use std::path::{Path, PathBuf};
 
 /// A server's directories and recovery options.
@@ -20,6 +20,7 @@ impl Place {
     /// `word` is a dataDir, a `replaced-*` directory or a configuration file. `log_dir` is where the first two have their logs.
     pub fn find(word: &str, log_dir: Option<&str>, read_config: ReadConfig<'_>) -> Result<Place, Stopped> {
         let path = Path::new(word);
+        check_access(path).map_err(cannot)?;
         if path.is_file() {
             return read_config(path).map_err(|why| cannot(format!("{word}: {why}")));
         }
@@ -30,6 +31,7 @@ impl Place {
             logs => Dirs { snapshots: path.into(), logs: logs.unwrap_or(word).into() },
         };
         for dir in [&dirs.snapshots, &dirs.logs] {
+            check_access(dir).map_err(cannot)?;
             if !dir.is_dir() {
                 let dir = dir.display();
                 return Err(cannot(format!(

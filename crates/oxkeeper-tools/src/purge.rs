@@ -6,9 +6,10 @@
 
 use crate::console::{self, Console, Outcome, Stopped};
 use crate::java::dates::Dates;
+use oxkeeper_storage::names::VERSION_DIR;
 use oxkeeper_storage::purge::{KEEP_MIN, surplus};
 use oxkeeper_storage::recovery::startup::refuse_mixed_dirs;
-use oxkeeper_storage::{Dirs, Disk, RealDisk};
+use oxkeeper_storage::{Dirs, Disk, RealDisk, check_access};
 use std::path::Path;
 use std::process::ExitCode;
 
@@ -32,6 +33,7 @@ fn purge(words: &[String], console: &mut Console<'_>) -> Outcome {
         _ => return usage("", console),
     };
     for dir in [logs, snapshots] {
+        check_access(&Path::new(dir).join(VERSION_DIR)).map_err(|why| Stopped::new(1, why))?;
         if dir.is_empty() || !Path::new(dir).exists() {
             let path = if dir.is_empty() { std::env::current_dir() } else { std::path::absolute(dir) };
             let path = path.unwrap_or_else(|_| dir.into());

@@ -39,14 +39,13 @@ pub fn run(question: Question, config: Option<PathBuf>, patience: Duration) -> E
         Ok(zoo_cfg) => zoo_cfg,
         Err(error) => return fail(&error),
     };
-    let search = client_port::find(&config);
-    let healthy = match search.found {
-        None => Err(format!("{}: there is no client port; {}", config.display(), search.notes.join(" "))),
-        Some(port) if port.is_secure => {
+    let healthy = match client_port::require(&config) {
+        Err(error) => Err(error),
+        Ok(port) if port.is_secure => {
             let tls = tls::of_server(&environment, &zoo_cfg);
             tls.and_then(|tls| ask(question, &port, &tls, patience))
         }
-        Some(port) => ask(question, &port, &None, patience),
+        Ok(port) => ask(question, &port, &None, patience),
     };
     report(healthy)
 }

@@ -18,8 +18,7 @@ pub fn run(
     timeout: Duration,
     work: impl FnOnce(&Client) -> Result<(), ClientError>,
 ) -> Result<(), String> {
-    let port =
-        client_port::find(config).found.ok_or_else(|| format!("{}: there is no client port", config.display()))?;
+    let port = client_port::require(config)?;
     // The client adds the timeout to an `Instant`, which must not overflow.
     let timeout = timeout.min(Duration::from_secs(u32::MAX.into()));
     let mut options = Options { connect_timeout: timeout, call_timeout: timeout, ..Options::default() };

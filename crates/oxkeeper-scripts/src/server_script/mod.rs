@@ -90,6 +90,9 @@ fn with_config(environment: Environment, config: String, command: impl FnOnce(Sc
         let is_missing = |key: &str| zoo_cfg.value(key).filter(|dir| !Path::new(dir).join("version-2").is_dir());
         let missing = is_missing("dataDir").map(|dir| ("data", dir));
         if let Some((what, dir)) = missing.or_else(|| is_missing("dataLogDir").map(|dir| ("txnlog", dir))) {
+            if let Err(error) = oxkeeper_storage::check_access(&Path::new(dir).join("version-2")) {
+                return fail(&error);
+            }
             say(&format!("ZooKeeper {what} directory is missing at {dir} fix the path or run initialize\n"));
             return ExitCode::from(FAILED);
         }

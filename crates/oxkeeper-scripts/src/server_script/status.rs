@@ -7,8 +7,13 @@ use std::path::Path;
 use std::process::ExitCode;
 
 pub fn status(script: &Script) -> ExitCode {
-    let search = client_port::find(Path::new(&script.config));
+    let mut unreadable = None;
+    let search = client_port::search(Path::new(&script.config), &mut unreadable);
     search.notes.iter().for_each(|line| say(&format!("{line}\n")));
+    if let Some(error) = unreadable {
+        note(&error);
+    }
+
     let Some(ClientPort { host, port, is_secure }) = search.found else { return ExitCode::from(FAILED) };
     say(&format!("Client port found: {port}. Client address: {host}. Client SSL: {is_secure}.\n"));
     let tls = if is_secure { tls::of_script(&script.environment, &script.zoo_cfg) } else { Ok(None) };

@@ -52,6 +52,8 @@ fn formatter(words: &[String], console: &mut Console<'_>) -> Outcome {
 
 fn check_file(name: &str) -> Outcome {
     let absolute = std::path::absolute(name).unwrap_or_else(|_| name.into());
+    oxkeeper_storage::check_access(&absolute).map_err(|why| Stopped::new(2, why))?;
+
     let why = match std::fs::metadata(name) {
         Err(_) => format!("File '{}' does not exist.", absolute.display()),
         Ok(_) if std::fs::File::open(name).is_err() => {

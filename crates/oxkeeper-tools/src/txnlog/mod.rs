@@ -63,8 +63,9 @@ fn toolkit(words: &[String], console: &mut Console<'_>) -> Outcome {
     }
     let Some(name) = given.words.first() else { return help(console, 1) };
     let path = Path::new(name);
-    if std::fs::File::open(path).is_err() {
-        return Err(Stopped::new(1, format!("File doesn't exist or not readable: {name}")));
+    if let Err(error) = std::fs::File::open(path) {
+        let cause = if error.kind() == std::io::ErrorKind::PermissionDenied { " (permission denied)" } else { "" };
+        return Err(Stopped::new(1, format!("File doesn't exist or not readable: {name}{cause}")));
     }
     match given.value('z').filter(|_| given.has('c')) {
         Some(zxid) => chop_copy(path, zxid, console),
