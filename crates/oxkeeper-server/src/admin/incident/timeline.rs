@@ -60,6 +60,12 @@ pub(super) fn merge(journals: &Journals) -> Vec<(i64, Event)> {
             seen.insert(outage.server) && outage.joined.time_ms <= first.end_ms() && overlap(outage.joined, first)
         };
         let (voters, later): (Vec<&Outage>, Vec<&Outage>) = outages.iter().partition(took_part);
+        if !shows_election(&voters, outages) {
+            previous = Some(first);
+            rows.extend(outages.iter().map(|outage| (outage.server, rejoin(outage, journals))));
+            continue;
+        }
+
         let (leader, mut row) = election(&voters, journals, &mut transfers);
         if let Some(previous) = previous.replace(first).filter(|_| row.kind != Kind::Transfer) {
             cover_outage(&mut row, (previous, first), journals);
@@ -75,6 +81,13 @@ pub(super) fn merge(journals: &Journals) -> Vec<(i64, Event)> {
     rows.extend(transfers.into_iter().map(abandoned));
     rows.sort_by_key(|(server, event)| (event.time_ms, *server));
     rows
+}
+
+/// A lone member that starts and finds a leader shows none: a leader without a journal, such as ZooKeeper, may have
+/// served all along.
+fn shows_election(voters: &[&Outage], all: &[Outage]) -> bool {
+    let has_leaders_record = all.iter().any(|outage| outage.joined.leader == Some(outage.server));
+    has_leaders_record || voters.len() > 1 || voters.iter().any(|outage| outage.lost.is_some())
 }
 
 /// Removes the transfer that caused this election, if one did. `outages` begins with the first to end.
@@ -308,9 +321,9 @@ mod tests {
     fn a_stop_is_no_outage_unless_the_next_leader_confirms_it() {
         let joined = Event { leader: Some(2), epoch: Some(2), ..at(500, Kind::Election, Some(1)) };
         let journal = vec![first_election(), at(100, Kind::Stop, None), at(500, Kind::Start, None), joined];
-        let (_, row) =
-            merge(&Journals::from([(1, journal)])).into_iter().rfind(|(_, row)| row.kind == Kind::Election).unwrap();
-        assert_eq!(row.duration_ms, Some(1000), "{row:?}");
+        let journals = Journals::from([(1, journal.clone()), (3, journal)]);
+        let (_, row) = merge(&journals).into_iter().rfind(|(_, row)| row.kind == Kind::Election).unwrap();
+        assert_eq!((row.epoch, row.duration_ms), (Some(2), Some(1000)), "{row:?}");
     }
 
     #[test]
