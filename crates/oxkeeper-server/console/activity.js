@@ -3,7 +3,7 @@
 import { Failure, get, poll, query } from "./api.js";
 import { field, h, submitting } from "./dom.js";
 import { UNKNOWN, count, duration, plural, printable, rate, size } from "./format.js";
-import { CLIENT_COLUMNS, notesOf, sessionsLink, textField } from "./incident.js";
+import { CLIENT_COLUMNS, codeOrUnknown, notesOf, sessionsLink, textField } from "./incident.js";
 import { activityTabs } from "./rankings.js";
 import { navigate } from "./router.js";
 import { button, card, empty, failed, heading, muted, nodeLink, table } from "./widgets.js";
@@ -47,6 +47,12 @@ const loadColumns = (sortable) => [
   },
 ];
 
+/** A narrow window has no columns for the address and the identity, so they go below the session. @param {Client} row */
+const clientCell = (row) => [
+  CLIENT_COLUMNS.session.cell(row),
+  [row.address, row.identity].map((text) => text && h("div.narrow", {}, codeOrUnknown(text))),
+];
+
 /** @param {Responses["incident/top_clients"]} report @param {string} by @param {Sortable} sortable */
 function clientsCard({ rows, window_seconds }, by, sortable) {
   const group = by === "address" ? "address" : "identity";
@@ -54,7 +60,7 @@ function clientsCard({ rows, window_seconds }, by, sortable) {
   /** @type {Column<Client>[]} */
   const names =
     by === "session"
-      ? [session, { ...address, rank: "secondary" }, { ...identity, rank: "secondary" }]
+      ? [{ ...session, cell: clientCell }, { ...address, rank: "secondary" }, { ...identity, rank: "secondary" }]
       : [{ ...CLIENT_COLUMNS[group], cell: (/** @type {Client} */ row) => sessionsLink(row[group]) }];
   const list = table("Top clients", rows, [
     ...names,

@@ -246,6 +246,19 @@ fullTest("activity names the busiest client and subtree", async () => {
   await see("The request failed");
 });
 
+test("top clients are identified on a phone", async () => {
+  await underLoad([client], async () => {
+    await follow("Activity");
+    await page.setViewportSize({ width: 390, height: 860 });
+    const text = await region("Top clients").getByRole("row", { name: client.session }).innerText();
+    await inspect("activity-phone");
+    await page.setViewportSize(DESKTOP);
+
+    assert.match(text, /127\.0\.0\.1/);
+    assert.match(text, /digest:app/);
+  });
+});
+
 test("events fit a phone, and take their own dates as a start", async () => {
   await follow("Events");
   await see("leads epoch", region("Newest first"));
