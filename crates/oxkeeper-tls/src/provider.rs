@@ -1,12 +1,19 @@
-//! The crypto provider: ring, extended with aws-lc-rs for the signatures and EC keys that only the latter accepts.
+//! The crypto provider: one of rustls's, extended with the signatures and EC keys that only aws-lc-rs accepts.
 //!
-//! The re-exported `rustls` must keep `ring` as its only provider feature. Programs name `rustls::crypto::ring`, and with two
-//! provider features their calls to `ClientConfig::builder()` would panic.
+//! By default, the re-exported `rustls` must keep `ring` as its only provider feature. Programs name `rustls::crypto::ring`,
+//! and with two provider features their calls to `ClientConfig::builder()` would panic.
+
+#[cfg(not(any(feature = "ring", feature = "aws-lc-rs")))]
+compile_error!("oxkeeper-tls needs the feature `ring` (its default) or `aws-lc-rs`");
 
 use aws_lc_rs::encoding::{AsDer, PublicKeyX509Der};
 use aws_lc_rs::rand::SystemRandom;
 use aws_lc_rs::signature::{self, EcdsaKeyPair, KeyPair};
-use rustls::crypto::{CryptoProvider, KeyProvider, WebPkiSupportedAlgorithms, ring};
+#[cfg(not(feature = "ring"))]
+use rustls::crypto::aws_lc_rs as base;
+#[cfg(feature = "ring")]
+use rustls::crypto::ring as base;
+use rustls::crypto::{CryptoProvider, KeyProvider, WebPkiSupportedAlgorithms};
 use rustls::pki_types::{PrivateKeyDer, SubjectPublicKeyInfoDer};
 use rustls::sign::{Signer, SigningKey};
 use rustls::{Error, SignatureAlgorithm, SignatureScheme as Scheme};
@@ -20,8 +27,8 @@ pub fn default_provider() -> CryptoProvider {
         signature_verification_algorithms: ALGORITHMS,
         key_provider: &KeyLoader,
         // Java's order, which only affects what a client offers first.
-        kx_groups: vec![ring::kx_group::X25519, ring::kx_group::SECP256R1, &crate::key_exchange::P384],
-        ..ring::default_provider()
+        kx_groups: vec![base::kx_group::X25519, base::kx_group::SECP256R1, &crate::key_exchange::P384],
+        ..base::default_provider()
     }
 }
 
@@ -56,7 +63,7 @@ impl KeyProvider for KeyLoader {
                 return Ok(Arc::new(EcKey { pair: Arc::new(pair), scheme }));
             }
         }
-        ring::sign::any_supported_type(&der)
+        base::sign::any_supported_type(&der)
     }
 }
 
