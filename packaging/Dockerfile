@@ -31,9 +31,9 @@ RUN apt-get update && \
     groupadd --gid 1000 zookeeper && useradd --uid 1000 --gid zookeeper --home-dir /data --no-create-home zookeeper
 COPY --from=build-dynamic /image/ /
 ENV ZOO_CONF_DIR=/conf ZOO_DATA_DIR=/data ZOO_LOG_DIR=/logs ZOOCFGDIR=/conf OXKEEPER_SPARE_CONF_DIR=/dev/shm/oxkeeper \
-    PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin:/apache-zookeeper-3.9.5-bin/bin
+    PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin:/apache-zookeeper-3.9.6-bin/bin
 # Scripts written for the official image call bin/zkServer.sh from here.
-WORKDIR /apache-zookeeper-3.9.5-bin
+WORKDIR /apache-zookeeper-3.9.6-bin
 VOLUME ["/data", "/datalog", "/logs"]
 EXPOSE 2181 2888 3888 8080
 # Started as root, it gives the volumes to user 1000, and serves as that user.
@@ -44,8 +44,8 @@ FROM scratch AS oxkeeper
 COPY --from=build /image/ /
 COPY --from=build /image-users/ /etc/
 ENV ZOO_CONF_DIR=/conf ZOO_DATA_DIR=/data ZOO_LOG_DIR=/logs ZOOCFGDIR=/conf OXKEEPER_SPARE_CONF_DIR=/dev/shm/oxkeeper \
-    PATH=/usr/local/bin:/apache-zookeeper-3.9.5-bin/bin
-WORKDIR /apache-zookeeper-3.9.5-bin
+    PATH=/usr/local/bin:/apache-zookeeper-3.9.6-bin/bin
+WORKDIR /apache-zookeeper-3.9.6-bin
 VOLUME ["/data", "/datalog", "/logs"]
 EXPOSE 2181 2888 3888 8080
 USER 1000:1000

@@ -115,10 +115,10 @@ def start_all(servers: Sequence[Server]) -> list[Server]:
     return [server.ready() for server in [server.start() for server in servers]]
 
 
-def certificate(scope: Scope, name: str) -> Path:
+def certificate(scope: Scope, name: str, alternative_name: str = f"IP:{HOST}") -> Path:
     """A PEM file with a key and its self-signed certificate."""
     command = f"""openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout - -days 2
-        -subj /CN={name} -addext subjectAltName=IP:{HOST}"""
+        -subj /CN={name} -addext subjectAltName={alternative_name}"""
     path = scope.dir / f"{name}.pem"
     path.write_bytes(subprocess.run(command.split(), check=True, capture_output=True).stdout)
     return path

@@ -111,7 +111,7 @@ def refuse_after_a_wipe(servers, archive, program):
 @pytest.mark.needs("zookeeper")
 @pytest.mark.parametrize(
     ("version", "size"),
-    [("3.9.5", 3), pytest.param("3.9.5", 1, marks=pytest.mark.full), pytest.param("3.8.0", 3, marks=pytest.mark.full)],
+    [("3.9.6", 3), pytest.param("3.9.6", 1, marks=pytest.mark.full), pytest.param("3.8.0", 3, marks=pytest.mark.full)],
 )
 def test_backup_of_zookeeper(monkeypatch, version, size):
     monkeypatch.setenv("SERVER_JVMFLAGS", QUICK_JVM)

@@ -23,7 +23,21 @@
     <dependency><groupId>org.eclipse.jetty</groupId><artifactId>jetty-client</artifactId></dependency>
     <dependency><groupId>org.eclipse.jetty</groupId><artifactId>jetty-server</artifactId></dependency>
     <dependency><groupId>org.eclipse.jetty</groupId><artifactId>jetty-servlet</artifactId></dependency>
-    <dependency><groupId>org.jline</groupId><artifactId>jline</artifactId></dependency>
     <dependency><groupId>org.xerial.snappy</groupId><artifactId>snappy-java</artifactId></dependency>
   </dependencies>
+  <!-- From 3.9.6 on, the parent manages only the jdk8 build of JLine. -->
+  <profiles>
+    <profile>
+      <id>jline</id>
+      <dependencies>
+        <dependency><groupId>org.jline</groupId><artifactId>jline</artifactId></dependency>
+      </dependencies>
+    </profile>
+    <profile>
+      <id>jline-jdk8</id>
+      <dependencies>
+        <dependency><groupId>org.jline</groupId><artifactId>jline</artifactId><classifier>jdk8</classifier></dependency>
+      </dependencies>
+    </profile>
+  </profiles>
 </project>

@@ -48,7 +48,7 @@ fn read_lines(shell: &mut Shell) {
             shell.printer.prompt(&shell.prompt());
         }
         match lines.next() {
-            None => return shell.printer.greet("JLine support is disabled"),
+            None => return,
             Some(Ok(line)) => runtime.block_on(dispatch::execute(shell, COMMANDS, &line)),
             Some(Err(error)) => {
                 shell.exit_code = 1;

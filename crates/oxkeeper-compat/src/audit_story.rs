@@ -8,8 +8,8 @@ use oxkeeper_client::{Acl, ClientError, CreateMode, Id, MultiOp, OpCode, Perms, 
 use oxkeeper_proto::client::{CheckVersionRequest, CreateRequest, CreateTtlRequest, DeleteRequest, SetDataRequest};
 use oxkeeper_types::acl::open_acl;
 
-/// Apache ZooKeeper 3.9.5's audit log for [`play`], normalised by [`neutral`].
-pub const RECORDED: &str = include_str!("../golden/audit-3.9.5.txt");
+/// Apache ZooKeeper 3.9.6's audit log for [`play`], normalised by [`neutral`].
+pub const RECORDED: &str = include_str!("../golden/audit-3.9.6.txt");
 
 /// Runs the workload on a fresh server with `extendedTypesEnabled`. Returns the session IDs in creation order.
 pub fn play(server: &str) -> Vec<String> {

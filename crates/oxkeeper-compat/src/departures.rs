@@ -42,9 +42,9 @@ pub const ALL: &[Departure] = &[
     Departure {
         name: "delete_container_is_refused_from_clients",
         ids: "CW083 BG035",
-        why: "ZooKeeper deletes any childless node without checking its ACL",
+        why: "ZooKeeper closes the connection without a response",
         script: delete_container,
-        reference: Expected { present: &["reply xid=2 zxid=0x3 err=0"], absent: &["closed"] },
+        reference: Expected { present: &["c0 closed"], absent: &["c0 reply"] },
         ours: REFUSED,
     },
     Departure {
@@ -57,12 +57,12 @@ pub const ALL: &[Departure] = &[
         ours: REFUSED,
     },
     Departure {
-        name: "set_watches_replays_only_what_the_session_may_read",
+        name: "set_watches_keeps_a_watch_on_an_unreadable_node",
         ids: "CW178 BG036",
-        why: "ZooKeeper reports changes of nodes that the client may not read",
+        why: "ZooKeeper drops the watch if the node has changed, so checkWatches reveals the change",
         script: set_watches_leak,
-        reference: Expected { present: &["c1 event NodeDataChanged \"/a\"", "c1 reply xid=-8"], absent: &[] },
-        ours: Expected { present: &["c1 reply xid=-8"], absent: &["event"] },
+        reference: Expected { present: &["c1 reply", "err=-121"], absent: &[] },
+        ours: Expected { present: &["c1 reply", "err=0"], absent: &["event"] },
     },
     Departure {
         name: "null_acl_in_multi_fails_that_part",
@@ -208,6 +208,7 @@ fn set_watches_leak() -> Vec<Step> {
             xid: Some(-8),
             request: Request::SetWatches { op: OpCode::SetWatches, back: 1000, lists },
         },
+        request(1, Request::Watches { op: OpCode::CheckWatches, path: "/a".into(), kind: 3 }),
     ]
 }
 

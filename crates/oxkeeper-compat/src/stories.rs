@@ -51,7 +51,7 @@ const OLD_RELEASES: &[By] = &[
     By::Release("3.6.4"),
     By::Release("3.7.2"),
     By::Release("3.8.4"),
-    By::Release("3.9.5"),
+    By::Release("3.9.6"),
 ];
 
 const NOTHING: fn(&Path) -> ScriptResult = |_| Ok(());
@@ -71,7 +71,7 @@ pub const ALL: &[Story] = &[
     Story {
         name: "a_hundred_creates_across_the_end_of_the_counter",
         why: "a server on its own counts on into the epoch's half",
-        writers: &[By::Release("3.4.14"), By::Release("3.9.5"), By::Candidate],
+        writers: &[By::Release("3.4.14"), By::Release("3.9.6"), By::Candidate],
         extra: &[],
         before: snapshot_before_the_end,
         script: hundred_creates,
@@ -87,7 +87,7 @@ pub const ALL: &[Story] = &[
             By::Release("3.6.4"),
             By::Release("3.7.2"),
             By::Release("3.8.4"),
-            By::Release("3.9.5"),
+            By::Release("3.9.6"),
         ],
         extra: &[],
         before: NOTHING,
@@ -98,7 +98,7 @@ pub const ALL: &[Story] = &[
     Story {
         name: "every_kind_of_write_without_digests_and_paths_of_closed_sessions",
         why: "switches of 3.6 and later leave out what they log",
-        writers: &[By::Release("3.6.4"), By::Release("3.9.5")],
+        writers: &[By::Release("3.6.4"), By::Release("3.9.6")],
         extra: &["digest.enabled=false", "closeSessionTxn.enabled=false", "serializeLastProcessedZxid.enabled=false"],
         before: NOTHING,
         script: every_write,
@@ -108,7 +108,7 @@ pub const ALL: &[Story] = &[
     Story {
         name: "nodes_with_a_time_to_live_as_3_5_3_marked_them",
         why: "the mark stands in the owner of the node",
-        writers: &[By::Release("3.5.10"), By::Release("3.9.5")],
+        writers: &[By::Release("3.5.10"), By::Release("3.9.6")],
         extra: &["emulate353TTLNodes=true"],
         before: NOTHING,
         script: every_write,
@@ -118,7 +118,7 @@ pub const ALL: &[Story] = &[
     Story {
         name: "a_log_without_its_snapshot",
         why: "servers of 3.4 have none before their first",
-        writers: &[By::Release("3.4.14"), By::Release("3.9.5")],
+        writers: &[By::Release("3.4.14"), By::Release("3.9.6")],
         extra: &["snapshot.trust.empty=true"],
         before: NOTHING,
         script: every_write,

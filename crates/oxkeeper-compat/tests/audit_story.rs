@@ -1,4 +1,4 @@
-//! Compares a server's audit log with the recorded one of Apache ZooKeeper 3.9.5. `./test --only live` checks both the
+//! Compares a server's audit log with the recorded one of Apache ZooKeeper 3.9.6. `./test --only live` checks both the
 //! server under test and ZooKeeper; OXKEEPER_CANDIDATE works as in `live.rs`. OXKEEPER_RECORD=yes records the log.
 
 use oxkeeper_compat::audit_story::{RECORDED, neutral, play};
@@ -7,7 +7,7 @@ use oxkeeper_compat::servers::{Server, ServerConfig, ServerKind, workspace_root}
 #[test]
 #[ignore = "needs a server: run by `./test --only live`"]
 fn every_operation_leaves_the_lines_of_the_reference() {
-    let candidate = std::env::var("OXKEEPER_CANDIDATE").unwrap_or_else(|_| "java:3.9.5".to_string());
+    let candidate = std::env::var("OXKEEPER_CANDIDATE").unwrap_or_else(|_| "java:3.9.6".to_string());
     let config = ServerConfig { audited: true, ..ServerConfig::default() };
     let mut server = Server::start(&ServerKind::parse(&candidate), &config).unwrap_or_else(|e| panic!("{e}"));
     let sessions = play(&server.address.to_string());
@@ -15,7 +15,7 @@ fn every_operation_leaves_the_lines_of_the_reference() {
     let log = server.audit_log().unwrap();
     let lines = neutral(&log, &sessions, &os_user());
     if std::env::var_os("OXKEEPER_RECORD").is_some() {
-        std::fs::write(workspace_root().join("crates/oxkeeper-compat/golden/audit-3.9.5.txt"), &lines).unwrap();
+        std::fs::write(workspace_root().join("crates/oxkeeper-compat/golden/audit-3.9.6.txt"), &lines).unwrap();
         return;
     }
     assert_eq!(lines, RECORDED, "{log}");

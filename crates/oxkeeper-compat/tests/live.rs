@@ -16,7 +16,7 @@ use std::time::{Duration, Instant};
 const PATIENCE: Duration = Duration::from_secs(60);
 
 fn candidate() -> ServerKind {
-    ServerKind::parse(&std::env::var("OXKEEPER_CANDIDATE").unwrap_or_else(|_| "java:3.9.5".to_string()))
+    ServerKind::parse(&std::env::var("OXKEEPER_CANDIDATE").unwrap_or_else(|_| "java:3.9.6".to_string()))
 }
 
 fn start() -> Server {

@@ -63,6 +63,8 @@ pub struct ServerConfig {
     pub canonicalizes_member_hosts: bool,
     /// `fips-mode` is set to true, rather than true by default.
     pub requests_fips_mode: bool,
+    /// `ssl.protocol` is set to TLSv1.3, rather than TLSv1.3 by default.
+    pub requires_tls13: bool,
     pub budgets: Budgets,
 }
 
@@ -117,6 +119,7 @@ impl ServerConfig {
             quorum_crl_file: r.path("ssl.quorum.crl.location"),
             canonicalizes_member_hosts: r.flag("kerberos.canonicalizeHostNames")?,
             requests_fips_mode: r.is_set("fips-mode") && base.security.fips_mode,
+            requires_tls13: r.is_set("ssl.protocol") && base.security.client_tls.protocol == "TLSv1.3",
             budgets: Budgets::read(r)?,
             base,
         })

@@ -18,7 +18,7 @@ pub struct PeerTls {
 
 /// For the election port and the quorum port; `None` without TLS.
 pub fn of_peers(config: &ServerConfig, of: &EnsembleConfig) -> io::Result<Option<PeerTls>> {
-    let (security, tls) = (&config.security, &config.security.quorum_tls);
+    let tls = &config.security.quorum_tls;
     if !of.tls && !of.port_unification {
         return Ok(None);
     }
@@ -38,9 +38,8 @@ pub fn of_peers(config: &ServerConfig, of: &EnsembleConfig) -> io::Result<Option
         (true, "TLSv1.3") => vec!["TLSv1.3".into(), "TLSv1.2".into()],
         (true, protocol) => vec![protocol.into()],
     };
-    // ZooKeeper's `X509Util.createTrustManager` verifies no host names in FIPS mode, which is the default.
-    let verifies_names = !security.fips_mode && tls.hostname_verification;
-    (options.server_names, options.client_names) = (verifies_names, verifies_names && tls.client_hostname_verification);
+    options.server_names = tls.hostname_verification;
+    options.client_names = tls.hostname_verification && tls.client_hostname_verification;
     let reload = if of.reload_certificates { Reload::WhenChanged } else { Reload::Never };
     let context = finish(setting, with_revocation(config, tls, Context::for_both(options, reload)))?;
     Ok(Some(PeerTls { context, dials: of.tls, plain_too: of.port_unification }))

@@ -168,7 +168,7 @@ fn srvr_and_stat() {
     let srvr = server.query("srvr");
     let lines: Vec<&str> = srvr.lines().collect();
     let (version, date) = lines[0].split_once(", built on ").unwrap();
-    assert!(version.starts_with("Zookeeper version: 3.9.5-oxkeeper-") && date == "unknown", "{srvr}");
+    assert!(version.starts_with("Zookeeper version: 3.9.6-oxkeeper-") && date == "unknown", "{srvr}");
     let shapes: Vec<String> = lines[1..].iter().map(|line| shape(line)).collect();
     assert!(shapes[0].starts_with("Latency min/avg/max: 9/9.9/9"), "{srvr}");
     assert_eq!(
@@ -304,7 +304,7 @@ fn conf_shows_the_settings() {
 fn envi_and_dirs_have_their_keys() {
     let server = TestServer::start("");
     let envi = server.query("envi");
-    assert!(envi.starts_with("Environment:\nzookeeper.version=3.9.5-"), "{envi}");
+    assert!(envi.starts_with("Environment:\nzookeeper.version=3.9.6-"), "{envi}");
     for key in ["host.name", "java.version", "os.name", "os.arch", "user.name", "user.dir", "os.memory.max"] {
         assert!(envi.lines().any(|line| line.starts_with(&format!("{key}="))), "{key} in {envi}");
     }

@@ -123,7 +123,7 @@ fn quorum_tls_accepts_plaintext_members_during_migration() {
     let members = members();
     let stores = store_lines().replace("ssl.", "ssl.quorum.");
     let start = |id: usize, more: &str| {
-        let lines = format!("{members}{stores}tickTime=500\nforceSnapshotSync=true\nfips-mode=false\n{more}\n");
+        let lines = format!("{members}{stores}tickTime=500\nforceSnapshotSync=true\n{more}\n");
         TestServer::start_member(Arc::new(FaultDisk::new()), &lines, id)
     };
     let serves = |server: &TestServer| server.query("srvr").contains("Mode: ");

@@ -62,7 +62,7 @@ impl RecoveryReport {
         if let Some(Repeated { path, offset, zxid, count }) = &self.log.repeated {
             let text = format!(
                 "{}: skipped {count} failed requests that repeat the previous zxid, the first at offset {offset}, zxid {zxid}: \
-                 ZooKeeper 3.9.0 to 3.9.5 logs malformed requests this way. They change no data",
+                 ZooKeeper 3.9.0 to 3.9.6 logs malformed requests this way. They change no data",
                 path.display()
             );
             add(Weight::Notable, text);

@@ -129,7 +129,7 @@ fn gap_at_counter_overflow_is_detected() {
     assert!(server.recover().unwrap_err().to_string().contains("transactions are missing"));
 }
 
-/// A log as ZooKeeper 3.9.0 to 3.9.5 may write it: each zxid is followed by the given number of error records that
+/// A log as ZooKeeper 3.9.0 to 3.9.6 may write it: each zxid is followed by the given number of error records that
 /// reuse it.
 fn with_errors(start: i64, zxids: &[(i64, usize)]) -> Server {
     let mut server = Server::at(start);

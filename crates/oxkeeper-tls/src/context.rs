@@ -239,6 +239,12 @@ impl Context {
         })
     }
 
+    /// Checks that the certificate presented to connecting peers names `host`. Succeeds without a key store.
+    pub fn check_own_name(&self, host: &str) -> Result<(), String> {
+        let Some(keys) = self.current().keys else { return Ok(()) };
+        crate::names::check(&keys.default_for(Role::Server).certified.cert[0], host)
+    }
+
     /// When the first certificate of the presented chain expires, in seconds since 1970. `None` without a key store.
     pub fn certificate_expiry(&self) -> Option<i64> {
         let keys = self.current().keys?;

@@ -1,7 +1,7 @@
 //! The version that this release reports to clients and scripts.
 
 /// The release of Apache ZooKeeper that it behaves as.
-pub const COMPATIBLE_WITH: &str = "3.9.5";
+pub const COMPATIBLE_WITH: &str = "3.9.6";
 
 /// In the shape that scripts parse: `<major>.<minor>.<micro>[-qualifier]-<hash>, built on <date>`.
 pub fn full_version() -> String {

@@ -208,7 +208,7 @@ fn zookeeper_reports_the_hash_of_its_files() {
     let (scratch, port) = (Scratch::new("hash-reference"), free_ports(1)[0]);
     let lines = format!("clientPort={port}\n4lw.commands.whitelist=*\nadmin.enableServer=false\nsnapCount=100");
     let mut command = Command::new("../../tests/reference/zookeeper");
-    command.arg("3.9.5").arg(scratch.config(&lines));
+    command.arg("3.9.6").arg(scratch.config(&lines));
     let mut zookeeper = oxkeeper_launcher::Process::spawn(&mut command, &scratch.0.join("log")).unwrap();
     zookeeper.wait_until_serving(([127, 0, 0, 1], port).into()).unwrap();
     let address = format!("127.0.0.1:{port}");

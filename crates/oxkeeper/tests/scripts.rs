@@ -124,7 +124,7 @@ fn start_status_restart_and_stop() {
 #[test]
 fn commands_that_need_no_server_work() {
     let home = Home::new("script-words");
-    let version = format!("Apache ZooKeeper, version 3.9.5 by oxkeeper {}\n", env!("CARGO_PKG_VERSION"));
+    let version = format!("Apache ZooKeeper, version 3.9.6 by oxkeeper {}\n", env!("CARGO_PKG_VERSION"));
     assert_eq!(home.server(&["version"]), home.said(&version));
     let (code, out, _) = home.server(&["print-cmd"]);
     let file = |name: &str| home.path(name).display().to_string();

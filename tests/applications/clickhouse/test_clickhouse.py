@@ -230,7 +230,7 @@ def test_zookeeper_reads_the_files(scope: Scope) -> None:
     replay_inserts(connect(server, "f220"))
     expected = dump(synced(server))
     server.stop()
-    server.start([*command("3.9.5"), server.config])
+    server.start([*command("3.9.6"), server.config])
     server.wait()
     equal(dump(synced(server)), expected)
     assert "zk_digest_mismatches_count\t0\n" in server.query("mntr")

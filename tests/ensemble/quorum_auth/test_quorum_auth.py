@@ -1,4 +1,4 @@
-"""SASL and TLS in ensembles of Oxkeeper and ZooKeeper 3.9.5, under load from the Java client."""
+"""SASL and TLS in ensembles of Oxkeeper and ZooKeeper 3.9.6, under load from the Java client."""
 
 import contextlib
 import pathlib

@@ -1,7 +1,7 @@
 # shellcheck shell=bash disable=SC2154
-# Three ZooKeeper 3.9.5 servers become Oxkeeper and return. Each stage adds a node, and one session lives through all of them.
+# Three ZooKeeper 3.9.6 servers become Oxkeeper and return. Each stage adds a node, and one session lives through all of them.
 for command in java dpkg-deb; do command -v $command >/dev/null || skip "$command is not installed"; done
-"$repo/tests/reference/zookeeper" 3.9.5 --classpath >/dev/null || skip "ZooKeeper 3.9.5 is not available"
+"$repo/tests/reference/zookeeper" 3.9.6 --classpath >/dev/null || skip "ZooKeeper 3.9.6 is not available"
 "$repo/packaging/build" --binary "$OXKEEPER_BIN" --out .
 
 for n in 1 2 3; do
@@ -24,7 +24,7 @@ END
 pid_file=$root/var/lib/zookeeper/zookeeper_server.pid
 export SERVER_JVMFLAGS='-XX:TieredStopAtLevel=1 -XX:+UseSerialGC'
 case \$3 in
-  start) ("$repo/tests/reference/zookeeper" 3.9.5 "\$2/zoo.cfg" & echo \$! >\$pid_file; wait) >>$root/java.out 2>&1 & ;;
+  start) ("$repo/tests/reference/zookeeper" 3.9.6 "\$2/zoo.cfg" & echo \$! >\$pid_file; wait) >>$root/java.out 2>&1 & ;;
   stop) kill \$(cat \$pid_file) && rm \$pid_file ;;
 esac
 END

@@ -153,7 +153,12 @@ def test_forwarded_for_counts_only_if_trusted(scope):
     for trusted, status in (("false", 403), ("true", 200)):
         server = Server(scope, f"IPAuthenticationProvider.usexforwardedfor={trusted}").start().ready()
         server.client().protect_root((31, "ip", "192.0.2.1"))
-        server.command("snapshot", {"Authorization": "ip", "X-Forwarded-For": "192.0.2.1, 192.0.2.2"}).expect(status)
+        server.command("snapshot", {"Authorization": "ip", "X-Forwarded-For": "192.0.2.2, 192.0.2.1"}).expect(status)
+
+        # A proxy appends to the caller's header, or adds a second one.
+        server.command("snapshot", {"Authorization": "ip", "X-Forwarded-For": "192.0.2.1, 192.0.2.2"}).expect(403)
+        two_headers = {"X-Forwarded-For": "192.0.2.1", "x-forwarded-for": "192.0.2.2"}
+        server.command("snapshot", {"Authorization": "ip", **two_headers}).expect(403)
 
 
 def test_ensemble_restore(scope):

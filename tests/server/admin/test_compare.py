@@ -1,4 +1,4 @@
-"""Runs the same scenario on ZooKeeper 3.9.5 and on Oxkeeper, and compares the response to every command and alias."""
+"""Runs the same scenario on ZooKeeper 3.9.6 and on Oxkeeper, and compares the response to every command and alias."""
 
 import re
 

@@ -22,7 +22,7 @@ def test_probes_follow_the_quorum(scope):
     first.command("snapshot", {"Authorization": "ip"}).expect(503, "not currently serving")
     first.request("/readyz", method="OPTIONS").expect(503)
     equal(first.command("zabstate").json["zabstate"], "election")
-    equal(first.request("/version").json["zookeeper"], "3.9.5")
+    equal(first.request("/version").json["zookeeper"], "3.9.6")
     second.start()
     first.ready().request("/readyz").expect(200, "ok")
     second.stop()

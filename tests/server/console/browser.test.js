@@ -116,7 +116,7 @@ test("the ensemble page shows roles, versions, certificates and live plots", asy
   });
   await see("Leader", member(await withMode("leader")));
   await see("Follower", member(home));
-  await see(hasJava ? "ZooKeeper 3.9.5" : /Oxkeeper \d/, member(servers[2]));
+  await see(hasJava ? "ZooKeeper 3.9.6" : /Oxkeeper \d/, member(servers[2]));
   await see(/MiB|KiB/, member(servers[2]));
   await see("90 days left", region("Certificates"));
   await see("free of", region("Disk space"));

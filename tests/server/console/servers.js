@@ -14,7 +14,7 @@ export const ROOT = resolve(fileURLToPath(import.meta.url), "../../../..");
 export const WORK = mkdtempSync(`${tmpdir()}/oxkeeper-`);
 export const PATIENCE_MS = 60_000;
 export const OXKEEPER = [resolve(ROOT, process.env.OXKEEPER_BIN ?? "target/release/oxkeeper"), "server"];
-export const ZOOKEEPER = [`${ROOT}/tests/reference/zookeeper`, "3.9.5"];
+export const ZOOKEEPER = [`${ROOT}/tests/reference/zookeeper`, "3.9.6"];
 
 const processes = [];
 export const stopAll = () => processes.forEach((child) => child.kill("SIGKILL"));

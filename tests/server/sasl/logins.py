@@ -11,7 +11,7 @@ from puresasl.client import SASLClient
 from harness import wire
 from harness.admin import Server
 from harness.checks import TIMEOUT, equal
-from harness.environment import KDC, OXKEEPER
+from harness.environment import KDC, OXKEEPER, ZOOKEEPER
 from harness.launcher import QUICK_JVM
 
 HERE = pathlib.Path(__file__).resolve().parent
@@ -57,6 +57,8 @@ def launch(server, module, section="Server", flags=""):
     (server.dir / "jaas.conf").write_text(f"{section} {{\n{module};\n}};\n", encoding="utf-8")
     server.lines.append(PROVIDER)
     flags += f" -Djava.security.auth.login.config=jaas.conf -Djava.security.krb5.conf={os.environ['KRB5_CONFIG']}"
+    if server.program == ZOOKEEPER:
+        flags += " -Dzookeeper.fips-mode=false"  # Otherwise it refuses DIGEST-MD5.
     return server.start(SERVER_JVMFLAGS=f"{flags} {QUICK_JVM}", KRB5_CONFIG=os.devnull)
 
 

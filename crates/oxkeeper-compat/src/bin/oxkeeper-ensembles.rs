@@ -38,7 +38,7 @@ enum Scenario {
     /// One Oxkeeper with two ZooKeepers and the reverse, with an observer: each kind leads, follows and rejoins
     Mixed {
         /// ZooKeeper releases
-        #[arg(long, default_value = "3.9.5,3.8.0", value_delimiter = ',')]
+        #[arg(long, default_value = "3.9.6,3.9.5,3.8.0", value_delimiter = ',')]
         versions: Vec<String>,
         /// Run only the mixes whose name contains this text
         #[arg(long, default_value = "")]
@@ -48,7 +48,7 @@ enum Scenario {
     /// response, and the history must be linearizable
     Pipelined {
         /// ZooKeeper releases
-        #[arg(long, default_value = "3.9.5,3.8.0", value_delimiter = ',')]
+        #[arg(long, default_value = "3.9.6,3.9.5,3.8.0", value_delimiter = ',')]
         versions: Vec<String>,
         /// The kind that has one of the three voters
         #[arg(long, default_value = "ours", value_parser = ["ours", "java"])]
@@ -60,25 +60,25 @@ enum Scenario {
     /// Pipeline malformed and valid writes while ZooKeeper leads Oxkeeper servers; all must serve again
     Unreadable {
         /// ZooKeeper releases
-        #[arg(long, default_value = "3.9.5", value_delimiter = ',')]
+        #[arg(long, default_value = "3.9.6", value_delimiter = ',')]
         versions: Vec<String>,
     },
     /// Roll the zxid over under load, with each kind leading the other
     Rollover {
         /// ZooKeeper releases
-        #[arg(long, default_value = "3.9.5", value_delimiter = ',')]
+        #[arg(long, default_value = "3.9.6", value_delimiter = ',')]
         versions: Vec<String>,
     },
     /// Replace three ZooKeepers with Oxkeeper one by one under load, and back
     Rolling {
         /// ZooKeeper releases
-        #[arg(long, default_value = "3.9.5,3.8.0", value_delimiter = ',')]
+        #[arg(long, default_value = "3.9.6,3.8.0", value_delimiter = ',')]
         versions: Vec<String>,
     },
     /// Move a mixed ensemble to TLS server by server under load, then query it with ZooKeeper's shell
     Secured {
         /// ZooKeeper releases
-        #[arg(long, default_value = "3.9.5", value_delimiter = ',')]
+        #[arg(long, default_value = "3.9.6", value_delimiter = ',')]
         versions: Vec<String>,
         /// Run only the mixes whose name contains this text
         #[arg(long, default_value = "")]
@@ -87,19 +87,19 @@ enum Scenario {
     /// Change the membership through files and restarts: grow, shrink, replace and promote
     Members {
         /// Kinds of the fourth of five servers; one run for each
-        #[arg(long, default_value = "ours,java:3.9.5", value_delimiter = ',')]
+        #[arg(long, default_value = "ours,java:3.9.6", value_delimiter = ',')]
         kinds: Vec<String>,
     },
     /// Change the membership with reconfig under load: members join, leave, and change roles and ports
     Reconfigure {
         /// Kinds of servers 2 and 4 of five; one run for each
-        #[arg(long, default_value = "ours,java:3.9.5", value_delimiter = ',')]
+        #[arg(long, default_value = "ours,java:3.9.6", value_delimiter = ',')]
         kinds: Vec<String>,
     },
     /// Test the async client and its lock under kills, pauses, cut connections and session expiry
     Client {
         /// Kinds of the three servers; one run for each
-        #[arg(long, default_value = "ours,java:3.9.5", value_delimiter = ',')]
+        #[arg(long, default_value = "ours,java:3.9.6", value_delimiter = ',')]
         kinds: Vec<String>,
     },
     /// Run our recipes and another library's on the same paths: step by step, then competing under faults

@@ -38,7 +38,7 @@ struct Options {
     #[arg(long)]
     story: Option<String>,
     /// java:VERSION, or a command with {conf} for the path of its zoo.cfg
-    #[arg(long, default_value = "java:3.9.5")]
+    #[arg(long, default_value = "java:3.9.6")]
     reference: ServerKind,
     /// The server under test, in the same form
     #[arg(long, default_value = DEFAULT_CANDIDATE)]

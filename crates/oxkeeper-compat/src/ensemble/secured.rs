@@ -33,7 +33,7 @@ fn secure(ensemble: &mut Ensemble, seed: u64, step: &mut dyn FnMut(&str)) -> Res
     for (lines, what) in [
         (&["portUnification=true"][..], "understands TLS"),
         (&["portUnification=true", "sslQuorum=true"], "speaks TLS"),
-        // This round also enables host name verification, and syncs each restarted member by snapshot.
+        // This round also leaves ZooKeeper's FIPS mode, and syncs each restarted member by snapshot.
         (&["sslQuorum=true", "fips-mode=false", "forceSnapshotSync=true"], "takes nothing else"),
     ] {
         let started = Instant::now();
@@ -87,7 +87,7 @@ fn check_tls_identity(ensemble: &mut Ensemble, id: u8) -> Result<(), EnsembleErr
     ensemble.wait_serving()?;
     let flags: Vec<String> = stores("zookeeper.ssl.").iter().map(|line| format!("-D{line}")).collect();
     let output = Command::new(workspace_root().join("tests/reference/zookeeper"))
-        .args(["3.9.5", "--cli", "-server", &format!("localhost:{port}"), "whoami"])
+        .args(["3.9.6", "--cli", "-server", &format!("localhost:{port}"), "whoami"])
         .env(
             "CLIENT_JVMFLAGS",
             format!(

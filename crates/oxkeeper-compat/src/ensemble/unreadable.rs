@@ -1,4 +1,4 @@
-//! Sends malformed writes among valid ones to an ensemble led by ZooKeeper 3.9.0 to 3.9.5. Such a leader logs and
+//! Sends malformed writes among valid ones to an ensemble led by ZooKeeper 3.9.0 to 3.9.6. Such a leader logs and
 //! proposes them under a zxid that it has already used, and then commits nothing until it is restarted, whatever its
 //! followers run. Oxkeeper must skip and log them, lose no acknowledged write, and keep its files recoverable.
 //!

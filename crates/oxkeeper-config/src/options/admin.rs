@@ -54,7 +54,7 @@ pub(super) const ROWS: &[OptionDef] = &[
     g(
         "admin.rateLimiterIntervalInMS",
         int(Unit::Ms, 0, 300_000),
-        "Minimum time between restore commands. Snapshot commands wait a thousandth of it, as in 3.9.5.",
+        "Minimum time between restore commands. Snapshot commands wait a thousandth of it, as in 3.9.6.",
     ),
     g("admin.snapshot.enabled", flag(true), "Enable the snapshot command."),
     g("admin.restore.enabled", flag(true), "Enable the restore command."),

@@ -34,7 +34,7 @@ macro_rules! tls_rows {
                 Kind::Choice { allowed: STORE_TYPES, default: "" },
                 "Trust store format; by default taken from the file extension.",
             ),
-            g(concat!($prefix, "protocol"), text("TLSv1.3"), "TLS version offered."),
+            g(concat!($prefix, "protocol"), text("TLSv1.3"), "Newest TLS version between servers. Clients may use 1.2 or 1.3, unless ssl.protocol=TLSv1.3 is set explicitly."),
             g(
                 concat!($prefix, "enabledProtocols"),
                 Kind::List { default: "" },
@@ -114,7 +114,11 @@ const REST: [OptionDef; 47] = [
          Difference: SHA1, SHA-256, SHA-512, SHA3-256 or MD5; the server refuses to start with any other.",
     ),
     g("DigestAuthenticationProvider.superDigest", Kind::Secret, "user:digest of the super user."),
-    g("IPAuthenticationProvider.usexforwardedfor", flag(false), "HTTP commands: trust the X-Forwarded-For header."),
+    g(
+        "IPAuthenticationProvider.usexforwardedfor",
+        flag(false),
+        "HTTP commands: trust the last address in X-Forwarded-For.",
+    ),
     g("X509AuthenticationProvider.superUser", TEXT, "Subject of the super user's certificate."),
     g("superUser", TEXT, "SASL name of a super user."),
     g("superUser.*", TEXT, "SASL names of further super users."),
@@ -172,7 +176,7 @@ const REST: [OptionDef; 47] = [
     g(
         "fips-mode",
         flag(true),
-        "While true, hostname verification between servers is off. It does not restrict TLS algorithms. \
+        "In ZooKeeper, disables DIGEST-MD5. It does not restrict TLS algorithms. \
          Difference: DIGEST-MD5 logins stay possible.",
     ),
     g(

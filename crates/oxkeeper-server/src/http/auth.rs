@@ -107,7 +107,7 @@ fn authenticate(app: &App, request: &Parts, scheme: &str, data: Option<&str>) ->
         return Err("the Authorization header has more than two words".into());
     }
     let address = if scheme == "ip" { client_address(app, request) } else { Some(caller.address) };
-    let mut identity = Identity::empty(address.ok_or("X-Forwarded-For does not start with an IP address")?);
+    let mut identity = Identity::empty(address.ok_or("X-Forwarded-For does not end with an IP address")?);
     if scheme == "sasl" {
         let name = data
             .and_then(|data| data.split_once(':'))
@@ -182,9 +182,11 @@ pub(super) fn certified_subject(app: &App, caller: &Caller) -> Result<String, St
     context.client_subject(&caller.chain, caller.address)
 }
 
+/// A proxy appends the address that it saw to `X-Forwarded-For`. All earlier ones come from the caller.
 pub(super) fn client_address(app: &App, request: &Parts) -> Option<IpAddr> {
-    match request.headers.get("x-forwarded-for").filter(|_| app.options.trust_forwarded_for) {
-        Some(chain) => chain.to_str().ok()?.split(',').next()?.trim().parse().ok(),
+    let last_header = request.headers.get_all("x-forwarded-for").iter().next_back();
+    match last_header.filter(|_| app.options.trust_forwarded_for) {
+        Some(chain) => chain.to_str().ok()?.rsplit(',').next()?.trim().parse().ok(),
         None => Some(Caller::of(request).address),
     }
 }

@@ -194,7 +194,7 @@ impl Peers {
             }
             Notice::PassedOver { zxid } => {
                 let text = format!(
-                    "skipped a failed transaction that reuses zxid {zxid}. ZooKeeper 3.9.0 to 3.9.5 leaders propose these for malformed \
+                    "skipped a failed transaction that reuses zxid {zxid}. ZooKeeper 3.9.0 to 3.9.6 leaders propose these for malformed \
                      requests and may then stop committing. If writes hang, restart the leader and find the client that sent the request"
                 );
                 self.skipped_txn_log.log(text, self.clock.monotonic(), |line| tracing::warn!("{line}"));

@@ -197,8 +197,9 @@ fn tls_settings_are_applied_or_refused() {
         tls.map_err(|error| error.to_string())
     };
     let of = clients("").unwrap();
-    assert_eq!((of.protocols, of.client_names), (vec!["TLSv1.3".to_owned()], false));
-    assert_eq!(clients("ssl.protocol=TLSv1.2").unwrap().protocols, ["TLSv1.2"]);
+    assert_eq!((of.protocols, of.client_names), (vec!["TLSv1.3".to_owned(), "TLSv1.2".to_owned()], false));
+    assert_eq!(clients("ssl.protocol=TLSv1.2").unwrap().protocols, ["TLSv1.3", "TLSv1.2"]);
+    assert_eq!(clients("ssl.protocol=TLSv1.3").unwrap().protocols, ["TLSv1.3"]);
     assert_eq!(clients("ssl.enabledProtocols=TLSv1.2,TLSv1.3").unwrap().protocols, ["TLSv1.2", "TLSv1.3"]);
     assert!(clients("ssl.clientHostnameVerification=true").unwrap().client_names);
 
@@ -208,10 +209,10 @@ fn tls_settings_are_applied_or_refused() {
     };
     assert!(peers("").is_none());
     let (dials, plain_too, of) = peers("sslQuorum=true").unwrap();
-    assert_eq!((dials, plain_too, of.server_names, of.client_names), (true, false, false, false));
+    assert_eq!((dials, plain_too, of.server_names, of.client_names), (true, false, true, true));
     assert_eq!(of.protocols, ["TLSv1.3", "TLSv1.2"]);
-    let (dials, plain_too, of) = peers("portUnification=true\nfips-mode=false").unwrap();
-    assert_eq!((dials, plain_too, of.server_names, of.client_names), (false, true, true, true));
+    let (dials, plain_too, of) = peers("portUnification=true\nssl.quorum.hostnameVerification=false").unwrap();
+    assert_eq!((dials, plain_too, of.server_names, of.client_names), (false, true, false, false));
 
     let ocsp = settings(&format!("secureClientPort=0\n{}ssl.ocsp=true", stores("ssl.")), false).client.tls.unwrap();
     assert!(ocsp.own_certificate().unwrap().rejection.unwrap().contains("no http OCSP responder"));

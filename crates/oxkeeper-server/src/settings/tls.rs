@@ -22,9 +22,12 @@ pub fn of_clients(config: &ServerConfig) -> io::Result<Option<Arc<Context>>> {
     check(setting, "ssl.", of)?;
     check_scheme(setting, config)?;
     let mut options = options("ssl.", of);
-    // As in ZooKeeper's `ClientX509Util.getEnabledProtocols`: one version, unless several are listed.
-    options.protocols =
-        if of.enabled_protocols.is_empty() { vec![of.protocol.clone()] } else { of.enabled_protocols.clone() };
+    if !of.enabled_protocols.is_empty() {
+        options.protocols.clone_from(&of.enabled_protocols);
+    } else if config.requires_tls13 {
+        // ZooKeeper 3.9.6 ignores the key here, which would admit a version that the operator has excluded.
+        options.protocols = vec![of.protocol.clone()];
+    }
     options.client_names = of.hostname_verification && of.client_hostname_verification;
     if options.client_names && of.allow_reverse_dns_lookup {
         tracing::warn!("ssl.allowReverseDnsLookup=true is ignored: a client's certificate must contain its IP address");

@@ -23,7 +23,7 @@ pub(crate) fn hides_hole(last: Zxid, next: Zxid, snapshots: &[Zxid]) -> bool {
     last.epoch() != next.epoch() && snapshots.iter().any(|snapshot| last < *snapshot && *snapshot < next)
 }
 
-/// Whether `record` is an error transaction without a zxid of its own. ZooKeeper 3.9.0 to 3.9.5 logs an undecodable
+/// Whether `record` is an error transaction without a zxid of its own. ZooKeeper 3.9.0 to 3.9.6 logs an undecodable
 /// request under the last assigned zxid, or under ⟨e, 0⟩ if the leader has assigned none (the last `catch` in
 /// `PrepRequestProcessor.pRequestHelper`). It changes nothing and is not part of the history.
 pub(crate) fn repeats_zxid(last: Zxid, record: &RawRecord) -> bool {

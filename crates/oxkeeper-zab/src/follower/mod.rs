@@ -380,7 +380,7 @@ impl Follower {
 
 pub(crate) use sync::Synced as SyncedHistory;
 
-/// Whether a proposal is a failed write that reuses a zxid. ZooKeeper 3.9.0 to 3.9.5 propose a malformed request under the
+/// Whether a proposal is a failed write that reuses a zxid. ZooKeeper 3.9.0 to 3.9.6 propose a malformed request under the
 /// previous zxid, or ⟨e, 0⟩. It changes nothing and is skipped. It must not be acknowledged, because the leader would count
 /// the ACK for the earlier transaction.
 pub(crate) fn repeats_zxid(zxid: Zxid, txn: &[u8], last: Zxid) -> bool {

@@ -577,7 +577,7 @@ fn observer_serves_while_its_disk_hangs() {
 
 #[test]
 fn failed_write_with_reused_zxid_is_skipped() {
-    // ZooKeeper 3.9.0 to 3.9.5 propose a malformed request under the previous zxid, or ⟨e, 0⟩.
+    // ZooKeeper 3.9.0 to 3.9.6 propose a malformed request under the previous zxid, or ⟨e, 0⟩.
     let refusal = |epoch, counter| Packet::Proposal { zxid: z(epoch, counter), txn: error_txn() };
     let mut times_told = 0;
     let mut f = Bench::discovered(1, 3);

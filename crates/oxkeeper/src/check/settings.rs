@@ -6,7 +6,7 @@ use oxkeeper_server::http::HttpOptions;
 use oxkeeper_server::settings::ServerSettings;
 use oxkeeper_tls::Context;
 use std::fmt::Debug;
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr, ToSocketAddrs};
 use std::sync::mpsc::{Sender, channel};
 use tracing::field::Field;
 use tracing_subscriber::layer::{self, Layer, SubscriberExt};
@@ -39,6 +39,7 @@ pub fn check(config: &ServerConfig, report: &mut Report) -> Option<ServerSetting
     }
     if let Some(tls) = settings.ensemble.as_ref().and_then(|ensemble| ensemble.peers.tls.as_ref()) {
         check_certificate(&tls.context, Status::Fail, out);
+        check_member_names(config, &tls.context, out);
     }
     out.otherwise_ok("not configured");
     Some(settings)
@@ -82,6 +83,26 @@ fn check_certificate(context: &Context, untrusted: Status, out: &mut Section) {
     out.add(status, format!("the {prefix}* stores load; {subject} expires in {days} days"));
     if let Some(reason) = &own.rejection {
         out.add(untrusted, format!("a peer with this {prefix}trustStore would reject {subject}: {reason}"));
+    }
+}
+
+/// By default, ZooKeeper before 3.9.6 verifies no names, so a working ensemble may have unsuitable certificates.
+fn check_member_names(config: &Config, context: &Context, out: &mut Section) {
+    let own = config.ensemble.as_ref().and_then(|ensemble| ensemble.members.member(ensemble.my_id));
+    let Some(own) = own.filter(|_| context.options.server_names) else { return };
+
+    // With a wildcard address, only the peers know the name that they dial.
+    let may_match = |address: SocketAddr| {
+        address.ip().is_unspecified() || context.check_own_name(&address.ip().to_string()).is_ok()
+    };
+    for address in &own.addresses {
+        if let Err(why) = context.check_own_name(&address.host)
+            && !(address.host.as_str(), 0).to_socket_addrs().is_ok_and(|mut resolved| resolved.any(may_match))
+        {
+            out.fail(format!(
+                "ssl.quorum.keyStore: {why}; reissue it, or set ssl.quorum.hostnameVerification=false on all servers"
+            ));
+        }
     }
 }
 

@@ -81,6 +81,6 @@ fn status_names_the_product_and_the_ids_with_only_srvr_allowed() {
     let rows = output(&["--output", "json", "top", "-n", "2", "-s", "0.1"]);
     let rows: Vec<Value> = rows.lines().map(|row| serde_json::from_str(row).unwrap()).collect();
     assert_eq!(Vec::from_iter(rows.iter().map(|row| row["id"].clone())), [3, 1, 2, 3, 1, 2]);
-    assert!(rows.iter().all(|row| row["product"] == product && row["version"] == "3.9.5"), "{rows:?}");
+    assert!(rows.iter().all(|row| row["product"] == product && row["version"] == "3.9.6"), "{rows:?}");
     trio.stop();
 }

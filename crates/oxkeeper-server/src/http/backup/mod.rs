@@ -43,7 +43,7 @@ impl Limits {
         };
         let interval = Duration::from_millis(config.rate_limit_interval_ms);
         Limits {
-            // ZooKeeper 3.9.5 reads the setting as microseconds here, and backup schedules may rely on that.
+            // ZooKeeper 3.9.6 reads the setting as microseconds here, and backup schedules may rely on that.
             snapshot: limit("snapshot", config.snapshot_enabled, interval / 1000, None),
             restore: limit("restore", config.restore_enabled, interval, restored.then(Instant::now)),
             permit: Arc::new(Semaphore::new(1)),

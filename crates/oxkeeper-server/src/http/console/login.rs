@@ -72,8 +72,8 @@ fn unauthorised(reason: &str) -> Failure {
 /// The identities that the connection itself proves: its address and its certificate.
 fn connection_viewer(console: &Console, head: &Parts) -> Result<Viewer> {
     let server = console.server().clone();
-    let address = client_address(&console.app, head)
-        .ok_or_else(|| bad_request("X-Forwarded-For must start with an IP address"))?;
+    let address =
+        client_address(&console.app, head).ok_or_else(|| bad_request("X-Forwarded-For must end with an IP address"))?;
     let (mut identity, options) = (Identity::new(address), &server.options.auth);
     // A certificate that only the AdminServer trusts still lets its holder log in with a password.
     let name = certified_subject(&console.app, Caller::of(head)).ok().filter(|_| options.x509_enabled);

@@ -1,0 +1,112 @@
+"""Members that join an ensemble or change their role in it."""
+
+import contextlib
+import re
+import signal
+import subprocess
+
+import pytest
+
+from harness import wire
+from harness.admin import certificate, ensemble, start_all
+from harness.checks import TIMEOUT, wait
+from harness.cluster import Cluster
+from harness.environment import BINARY, OXKEEPER
+from harness.ports import HOST
+
+RECONFIG = 16
+NULL = -1
+ANY_VERSION = b"\xff" * 8
+
+
+def oxkeeper(*arguments):
+    return subprocess.run([BINARY, *arguments], capture_output=True, text=True, timeout=TIMEOUT, check=False).stdout
+
+
+def mode(server):
+    """None while the server does not serve."""
+    match = re.search("Mode: (.*)", server.query("srvr"))
+    return match and match[1]
+
+
+def wait_until_synced(servers):
+    def is_synced():
+        leaders = [server for server in servers if server.leads()]
+        return all(map(mode, servers)) and len(leaders) == 1
+
+    wait("all members to serve", is_synced)
+    for server in servers:
+        server.client().sync()
+
+
+def reconfigure(server, joining=NULL, leaving=NULL):
+    """Returns once `server` has applied the change, or has left its old role."""
+    client = server.client()
+    with contextlib.suppress(ConnectionError):
+        assert client.one((RECONFIG, joining, leaving, NULL, ANY_VERSION)) == 0
+
+
+def assert_next_mode(server, expected):
+    assert mode(server) in (None, expected)
+    server.wait(expected=f"Mode: {expected}")
+
+
+def start_reconfigurable(scope):
+    servers = start_all(ensemble(scope, 3, "reconfigEnabled=true", "skipACL=yes"))
+    wait_until_synced(servers)
+    return servers
+
+
+@pytest.mark.parametrize("first_mode", ["follower", "leader"])
+def test_a_member_never_reports_its_old_role(scope, first_mode):
+    servers = start_reconfigurable(scope)
+    server = next(server for server in servers if mode(server) == first_mode)
+
+    for role, expected in ("observer", "observer"), ("participant", "follower"):
+        line = f"{server.member()}:{role};{HOST}:{server.port}"
+        reconfigure(server, joining=line)
+        assert_next_mode(server, expected)
+
+        wait_until_synced(servers)
+        assert line.encode() in server.client().call(wire.get_data("/zookeeper/config"))
+
+
+def test_a_removed_leader_stops_reporting_that_it_leads(scope):
+    leader = next(server for server in start_reconfigurable(scope) if server.leads())
+
+    reconfigure(leader, leaving=str(leader.myid))
+    assert_next_mode(leader, "follower")
+
+
+def test_another_hosts_certificate_does_not_join(scope):
+    member = certificate(scope, "member")
+    stranger = certificate(scope, "stranger", "DNS:elsewhere.invalid")
+    trusted = scope.dir / "trusted.pem"
+    trusted.write_text(member.read_text() + stranger.read_text())
+
+    stores = f"ssl.quorum.keyStore.location={member}", f"ssl.quorum.trustStore.location={trusted}"
+    first, second, third = ensemble(scope, 3, "sslQuorum=true", *stores)
+    third.configure(f"ssl.quorum.keyStore.location={stranger}")
+    reason = f"the certificate is for elsewhere.invalid, not for {HOST}"
+    assert reason in oxkeeper("check", third.config)
+
+    start_all([first, second])
+    assert "the certificate is for" not in oxkeeper("check", first.config)
+
+    third.start().wait("ruok", "imok")
+    first.logs(reason)
+    second.logs(reason)
+    assert mode(third) is None
+
+
+@pytest.mark.needs("zookeeper")
+def test_migrating_a_follower_is_no_election(scope):
+    follower, _, _ = Cluster(scope).configure("jjj").start()
+
+    follower.stop(signal.SIGTERM)
+    follower.install(OXKEEPER)
+    follower.start().wait()
+    follower.client().sync()
+
+    events = oxkeeper("cli", "-server", f"{HOST}:{follower.port}", "events")
+    assert re.findall(r"  (election|rejoin)  ", events) == ["rejoin"], events
