@@ -60,7 +60,11 @@ function clientsCard({ rows, window_seconds }, by, sortable) {
   /** @type {Column<Client>[]} */
   const names =
     by === "session"
-      ? [{ ...session, cell: clientCell }, { ...address, rank: "secondary" }, { ...identity, rank: "secondary" }]
+      ? [
+          { ...session, cell: clientCell },
+          { ...address, rank: "secondary" },
+          { ...identity, rank: "secondary" },
+        ]
       : [{ ...CLIENT_COLUMNS[group], cell: (/** @type {Client} */ row) => sessionsLink(row[group]) }];
   const list = table("Top clients", rows, [
     ...names,
