@@ -8,6 +8,7 @@ use rustls::{ServerConfig, ServerConnection};
 use std::net::TcpListener;
 use std::time::Duration;
 
+#[allow(deprecated, reason = "the implicit provider is what this tests")]
 fn main() -> Result<(), Box<dyn std::error::Error>> {
     let stores = std::env::args().nth(1).ok_or("expected the directory of the stores")?;
     let member = format!("{stores}/member.pem");
