@@ -367,8 +367,7 @@ impl Ensemble {
                 sessions.assign(session, timeout, Some(Speaker::Learner(link)), cx.now.monotonic);
                 OpCode::CreateSession
             }
-            // Only the leader deletes containers (BG035; ZooKeeper 3.9.5 lets any client), and a check outside a multi has
-            // no transaction (ZOOKEEPER-2623).
+            // Only the leader deletes containers (BG035), and a check outside a multi has no transaction (ZOOKEEPER-2623).
             Some(op) if op.is_write() && op != OpCode::DeleteContainer => op,
             _ => return self.propose_refusal(cx, service, session, xid, ErrorCode::Unimplemented),
         };
