@@ -168,6 +168,7 @@ impl Ensemble {
     pub fn drive(&mut self, cx: &mut Step, service: &mut Service, event: impl Into<Event>) {
         self.consensus.zab_mut().handle(cx.now.monotonic, event, &mut self.outputs);
         cx.signals.query_oracle |= std::mem::take(&mut self.outputs.query_oracle);
+        cx.signals.is_role_ending = self.zab().is_role_ending();
         let mut ordered = std::mem::take(&mut self.outputs.ordered);
         ordered.drain(..).for_each(|output| self.dispatch(cx, service, output));
         self.outputs.ordered = ordered;
@@ -366,8 +367,7 @@ impl Ensemble {
                 sessions.assign(session, timeout, Some(Speaker::Learner(link)), cx.now.monotonic);
                 OpCode::CreateSession
             }
-            // Only the leader deletes containers (BG035; ZooKeeper 3.9 lets any client), and a check outside a multi has
-            // no transaction (ZOOKEEPER-2623).
+            // Only the leader deletes containers (BG035), and a check outside a multi has no transaction (ZOOKEEPER-2623).
             Some(op) if op.is_write() && op != OpCode::DeleteContainer => op,
             _ => return self.propose_refusal(cx, service, session, xid, ErrorCode::Unimplemented),
         };

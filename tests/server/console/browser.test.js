@@ -116,7 +116,7 @@ test("the ensemble page shows roles, versions, certificates and live plots", asy
   });
   await see("Leader", member(await withMode("leader")));
   await see("Follower", member(home));
-  await see(hasJava ? "ZooKeeper 3.9.5" : /Oxkeeper \d/, member(servers[2]));
+  await see(hasJava ? "ZooKeeper 3.9.6" : /Oxkeeper \d/, member(servers[2]));
   await see(/MiB|KiB/, member(servers[2]));
   await see("90 days left", region("Certificates"));
   await see("free of", region("Disk space"));
@@ -244,6 +244,19 @@ fullTest("activity names the busiest client and subtree", async () => {
   await page.getByLabel("Below").fill("nowhere");
   await press("Show");
   await see("The request failed");
+});
+
+test("top clients are identified on a phone", async () => {
+  await underLoad([client], async () => {
+    await follow("Activity");
+    await page.setViewportSize({ width: 390, height: 860 });
+    const text = await region("Top clients").getByRole("row", { name: client.session }).innerText();
+    await inspect("activity-phone");
+    await page.setViewportSize(DESKTOP);
+
+    assert.match(text, /127\.0\.0\.1/);
+    assert.match(text, /digest:app/);
+  });
 });
 
 test("events fit a phone, and take their own dates as a start", async () => {
