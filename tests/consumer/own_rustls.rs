@@ -1,15 +1,15 @@
-//! A program whose own rustls server uses the implicit provider, and completes a handshake with the client's TLS.
+//! A program that uses rustls with its implicit provider, and completes a handshake through the client's transport.
 
-use oxkeeper_client::blocking::Connector;
-use oxkeeper_client::tls::{StoreFile, Tls};
+use oxkeeper_client::Transport;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
-use rustls::{ServerConfig, ServerConnection};
+use rustls::{ClientConfig, RootCertStore, ServerConfig, ServerConnection};
 use std::net::TcpListener;
-use std::time::Duration;
+use std::sync::Arc;
 
 #[allow(deprecated, reason = "the implicit provider is what this tests")]
-fn main() -> Result<(), Box<dyn std::error::Error>> {
+#[tokio::main]
+async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let stores = std::env::args().nth(1).ok_or("expected the directory of the stores")?;
     let member = format!("{stores}/member.pem");
 
@@ -22,8 +22,11 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     let port = listener.local_addr()?.port();
     let server = std::thread::spawn(move || connection.complete_io(&mut listener.accept()?.0));
 
-    let tls = Tls::new(StoreFile::pem(format!("{stores}/ca.pem")), Some(StoreFile::pem(member)))?;
-    let _wire = tls.connect("127.0.0.1", port, Duration::from_secs(180))?;
+    let mut roots = RootCertStore::empty();
+    roots.add(CertificateDer::from_pem_file(format!("{stores}/ca.pem"))?)?;
+    let transport = Arc::new(ClientConfig::builder().with_root_certificates(roots).with_no_client_auth());
+
+    let _connection = transport.connect("127.0.0.1", port).await?;
     server.join().expect("the server does not panic")?;
     Ok(())
 }

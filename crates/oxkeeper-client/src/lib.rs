@@ -27,7 +27,8 @@
 //! * Locks, leader election, caches and queues: the `oxkeeper-recipes` crate, which interoperates with Apache Curator.
 //! * Connecting: [`ConnectString`] for the syntax, [`Builder`] for timeouts, credentials, [`Sasl`] and [`SrvLookup`].
 //! * DIGEST-MD5 and Kerberos: `Login`, enabled by the `sasl` feature.
-//! * TLS: the `tls` module, enabled by the `tls` or `tls-aws-lc-rs` feature. Custom connections: [`Transport`].
+//! * TLS: the `tls` module, enabled by the `tls` feature, or an `Arc<rustls::ClientConfig>` with `tls-no-provider`.
+//! * Custom connections: [`Transport`].
 //! * Watches: [`Watch`] and [`WatchStream`] for persistent watches, [`OneShotWatch`] for a single event.
 //! * Errors: [`ClientError`]. After a failed write, check [`ClientError::may_have_happened`].
 //!
@@ -52,7 +53,9 @@ mod error;
 pub mod four_letter;
 #[cfg(feature = "sasl")]
 pub mod login;
-#[cfg(any(feature = "tls", feature = "tls-aws-lc-rs"))]
+#[cfg(feature = "tls-no-provider")]
+mod rustls_transport;
+#[cfg(feature = "tls")]
 pub mod tls;
 
 pub use crate::core::call::{self, Call};

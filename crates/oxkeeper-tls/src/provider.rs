@@ -1,19 +1,12 @@
-//! The crypto provider: one of rustls's, extended with the signatures and EC keys that only aws-lc-rs accepts.
+//! The crypto provider: ring, extended with aws-lc-rs for the signatures and EC keys that only the latter accepts.
 //!
-//! By default, the re-exported `rustls` must keep `ring` as its only provider feature. Programs name `rustls::crypto::ring`,
-//! and with two provider features their calls to `ClientConfig::builder()` would panic.
-
-#[cfg(not(any(feature = "ring", feature = "aws-lc-rs")))]
-compile_error!("oxkeeper-tls needs the feature `ring` (its default) or `aws-lc-rs`");
+//! The re-exported `rustls` must keep `ring` as its only provider feature. Programs name `rustls::crypto::ring`, and with two
+//! provider features their calls to `ClientConfig::builder()` would panic.
 
 use aws_lc_rs::encoding::{AsDer, PublicKeyX509Der};
 use aws_lc_rs::rand::SystemRandom;
 use aws_lc_rs::signature::{self, EcdsaKeyPair, KeyPair};
-#[cfg(not(feature = "ring"))]
-use rustls::crypto::aws_lc_rs as base;
-#[cfg(feature = "ring")]
-use rustls::crypto::ring as base;
-use rustls::crypto::{CryptoProvider, KeyProvider, WebPkiSupportedAlgorithms};
+use rustls::crypto::{CryptoProvider, KeyProvider, WebPkiSupportedAlgorithms, ring};
 use rustls::pki_types::{PrivateKeyDer, SubjectPublicKeyInfoDer};
 use rustls::sign::{Signer, SigningKey};
 use rustls::{Error, SignatureAlgorithm, SignatureScheme as Scheme};
@@ -27,8 +20,8 @@ pub fn default_provider() -> CryptoProvider {
         signature_verification_algorithms: ALGORITHMS,
         key_provider: &KeyLoader,
         // Java's order, which only affects what a client offers first.
-        kx_groups: vec![base::kx_group::X25519, base::kx_group::SECP256R1, &crate::key_exchange::P384],
-        ..base::default_provider()
+        kx_groups: vec![ring::kx_group::X25519, ring::kx_group::SECP256R1, &crate::key_exchange::P384],
+        ..ring::default_provider()
     }
 }
 
@@ -63,7 +56,7 @@ impl KeyProvider for KeyLoader {
                 return Ok(Arc::new(EcKey { pair: Arc::new(pair), scheme }));
             }
         }
-        base::sign::any_supported_type(&der)
+        ring::sign::any_supported_type(&der)
     }
 }
 

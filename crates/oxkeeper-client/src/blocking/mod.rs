@@ -16,6 +16,6 @@ mod api;
 mod driver;
 
 pub use api::Client;
-#[cfg(any(feature = "tls", feature = "tls-aws-lc-rs"))]
+#[cfg(feature = "tls")]
 pub(crate) use driver::connect_tcp;
 pub use driver::{Connector, Options, Pending, TcpConnector, Wire};
