@@ -19,8 +19,9 @@ const ACKNOWLEDGED: &str = "acknowledged after the failure";
 
 /// Runs until the server ends the process.
 fn serve_until_the_disk_fails(nth: u64) -> ! {
-    let disk = FaultDisk::new();
-    let server = TestServer::start_on(Arc::new(disk.clone()), "");
+    let watched = WatchedDisk::new(|_| {});
+    let disk = watched.disk.clone();
+    let server = TestServer::start_on(Arc::new(watched), "");
     let mut client = server.client();
     assert_eq!(client.call(&create(1, "/a", b"", 0)).error, 0);
     let before = disk.calls();

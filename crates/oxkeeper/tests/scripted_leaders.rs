@@ -99,7 +99,7 @@ fn a_corrupt_log_is_not_truncated_and_a_snapshot_is_requested() {
     assert_eq!(leader.accept().lead(4).last_zxid, last);
 }
 
-/// A snapshot stream of 16 MB whose last node has no parent.
+/// A snapshot stream of 22 MB whose last node has no parent.
 fn snapshot_with_an_orphan() -> Vec<u8> {
     let mut bytes = Vec::new();
     let mut writer = Writer::new(&mut bytes);
@@ -107,7 +107,7 @@ fn snapshot_with_an_orphan() -> Vec<u8> {
     writer.count(0);
     writer.count(0);
 
-    let children = (0..14).map(|n| format!("/{n}"));
+    let children = (0..20).map(|n| format!("/{n}"));
     for path in [String::new()].into_iter().chain(children).chain(["/missing/orphan".into()]) {
         writer.string(&path);
         writer.buffer(Some(&vec![0; 1_000_000]));
@@ -122,7 +122,7 @@ fn snapshot_with_an_orphan() -> Vec<u8> {
 
 #[test]
 fn a_bad_snapshot_loses_nothing_when_there_is_no_memory_for_two_trees() {
-    let mut trio = follower("one-tree", FOR_EVER, FOR_EVER, "memoryLimitInMb=24");
+    let mut trio = follower("one-tree", FOR_EVER, FOR_EVER, "memoryLimitInMb=32");
     history(&trio, |name| name.starts_with("snapshot.") || name.starts_with("log."));
     let leader = Candidate::of(&trio);
     trio.start_again(1);

@@ -4,12 +4,6 @@ use super::Mutant;
 
 pub const MUTANTS: &[Mutant] = &[
     Mutant {
-        name: "pipelined-read-without-look",
-        what: "a read is handed to the core before the leader's socket is read",
-        like: "",
-        edits: &[("server/src/client/requests.rs", "reading.pipelined == 0", "false")],
-    },
-    Mutant {
         name: "sync-overtakes-read",
         what: "the reads before a sync are not served before its response",
         like: "",

@@ -19,7 +19,7 @@ pub const COMMAND: Command = Command {
     ]),
     words: (0, 1),
     lists_options: true,
-    about: "Slow down or block an address, CIDR range, identity or session\n\
+    about: "Slow down or block addresses, an identity or a session\n\
             Without arguments, list the limits. Needs all permissions on /.",
     examples: &[
         ("limit --rate 100 --for 10m 10.0.3.7", "slow one host down; it keeps its sessions"),

@@ -19,7 +19,9 @@ pub enum Call {
 type Before = Arc<dyn Fn(Call) + Send + Sync>;
 
 pub struct WatchedDisk {
-    disk: FaultDisk,
+    pub disk: FaultDisk,
+    /// The event journal is written in the background and may fail, so it must not take a fault that is meant for the data.
+    journal: FaultDisk,
     before: Before,
 }
 
@@ -30,8 +32,13 @@ struct WatchedFile {
 
 impl WatchedDisk {
     pub fn new(before: impl Fn(Call) + Send + Sync + 'static) -> WatchedDisk {
-        WatchedDisk { disk: FaultDisk::new(), before: Arc::new(before) }
+        WatchedDisk { disk: FaultDisk::new(), journal: FaultDisk::new(), before: Arc::new(before) }
     }
+
+    fn disk_of(&self, path: &Path) -> &FaultDisk {
+        if path.iter().any(|name| name == ".incidents") { &self.journal } else { &self.disk }
+    }
+
     fn watched(&self, file: io::Result<Box<dyn DiskFile>>) -> io::Result<Box<dyn DiskFile>> {
         Ok(Box::new(WatchedFile { file: file?, before: self.before.clone() }))
     }
@@ -40,36 +47,36 @@ impl WatchedDisk {
 impl Disk for WatchedDisk {
     fn create(&self, path: &Path) -> io::Result<Box<dyn DiskFile>> {
         (self.before)(Call::Create);
-        self.watched(self.disk.create(path))
+        self.watched(self.disk_of(path).create(path))
     }
     fn open(&self, path: &Path) -> io::Result<Box<dyn DiskFile>> {
-        self.watched(self.disk.open(path))
+        self.watched(self.disk_of(path).open(path))
     }
     fn open_read(&self, path: &Path) -> io::Result<Box<dyn DiskFile>> {
-        self.disk.open_read(path)
+        self.disk_of(path).open_read(path)
     }
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
-        self.disk.rename(from, to)
+        self.disk_of(from).rename(from, to)
     }
     fn remove(&self, path: &Path) -> io::Result<()> {
-        self.disk.remove(path)
+        self.disk_of(path).remove(path)
     }
     fn list(&self, dir: &Path) -> io::Result<Vec<DirEntry>> {
         (self.before)(Call::List);
-        self.disk.list(dir)
+        self.disk_of(dir).list(dir)
     }
     fn create_dir_all(&self, dir: &Path) -> io::Result<()> {
-        self.disk.create_dir_all(dir)
+        self.disk_of(dir).create_dir_all(dir)
     }
     fn is_dir(&self, path: &Path) -> bool {
-        self.disk.is_dir(path)
+        self.disk_of(path).is_dir(path)
     }
     fn exists(&self, path: &Path) -> bool {
-        self.disk.exists(path)
+        self.disk_of(path).exists(path)
     }
     fn sync_dir(&self, dir: &Path) -> io::Result<()> {
         (self.before)(Call::SyncDir);
-        self.disk.sync_dir(dir)
+        self.disk_of(dir).sync_dir(dir)
     }
 }
 
