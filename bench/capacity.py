@@ -244,7 +244,7 @@ def parse_options() -> argparse.Namespace:
     add("--sizes", nargs="+", type=int, default=[0, 1000, 32_000, 1_000_000], metavar="BYTES")
     add("--peak-sizes", nargs="*", type=int, default=[32_000], metavar="BYTES", help="which sizes also get their peaks")
     add("--binary", default=BINARY, help="the Oxkeeper binary")
-    add("--zookeeper", default="3.9.5", metavar="VERSION")
+    add("--zookeeper", default="3.9.6", metavar="VERSION")
     add("--json", type=Path, default=TARGET / "capacity.json", help="where to save the results")
     add("--render", nargs="+", type=Path, metavar="JSON", help="only print saved results; later files replace equal cells")
     options = parser.parse_args()

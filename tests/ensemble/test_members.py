@@ -80,14 +80,14 @@ def test_a_removed_leader_stops_reporting_that_it_leads(scope):
 
 def test_another_hosts_certificate_does_not_join(scope):
     member = certificate(scope, "member")
-    stranger = certificate(scope, "stranger", "DNS:elsewhere.invalid")
+    stranger = certificate(scope, "stranger", "IP:192.0.2.1")
     trusted = scope.dir / "trusted.pem"
     trusted.write_text(member.read_text() + stranger.read_text())
 
     stores = f"ssl.quorum.keyStore.location={member}", f"ssl.quorum.trustStore.location={trusted}"
     first, second, third = ensemble(scope, 3, "sslQuorum=true", *stores)
     third.configure(f"ssl.quorum.keyStore.location={stranger}")
-    reason = f"the certificate is for elsewhere.invalid, not for {HOST}"
+    reason = f"the certificate is for 192.0.2.1, not for {HOST}"
     assert reason in oxkeeper("check", third.config)
 
     start_all([first, second])

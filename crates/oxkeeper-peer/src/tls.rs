@@ -41,7 +41,9 @@ pub fn of_peers(config: &ServerConfig, of: &EnsembleConfig) -> io::Result<Option
     options.server_names = tls.hostname_verification;
     options.client_names = tls.hostname_verification && tls.client_hostname_verification;
     let reload = if of.reload_certificates { Reload::WhenChanged } else { Reload::Never };
-    let context = finish(setting, with_revocation(config, tls, Context::for_both(options, reload)))?;
+    let loaded =
+        Context::for_both(options, reload).map(|context| context.with_name_lookup(tls.allow_reverse_dns_lookup));
+    let context = finish(setting, with_revocation(config, tls, loaded))?;
     Ok(Some(PeerTls { context, dials: of.tls, plain_too: of.port_unification }))
 }
 

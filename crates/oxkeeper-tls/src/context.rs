@@ -7,6 +7,7 @@
 use crate::default_provider;
 use crate::expiry::{self, Lifetime};
 use crate::keys::Keys;
+use crate::name_lookup::NameLookup;
 use crate::options::{ClientAuth, Options, StoreFile};
 use crate::periodic::Periodic;
 use crate::revocation::Revocation;
@@ -47,6 +48,7 @@ pub struct Context {
     watch: Option<Mutex<Watch>>,
     pub(crate) one_frame_per_record: bool,
     pub(crate) localhost_clients: bool,
+    pub(crate) name_lookup: Option<NameLookup>,
     revocation: Option<Arc<Revocation>>,
     expiry_thread: OnceLock<Periodic>,
 }
@@ -114,6 +116,7 @@ impl Context {
             revocation: None,
             one_frame_per_record: false,
             localhost_clients: false,
+            name_lookup: None,
             expiry_thread: OnceLock::new(),
         }
     }
@@ -131,6 +134,7 @@ impl Context {
             revocation: None,
             one_frame_per_record: false,
             localhost_clients: false,
+            name_lookup: None,
             expiry_thread: OnceLock::new(),
         })
     }
@@ -144,6 +148,12 @@ impl Context {
     /// Lets a certificate for `localhost` pass client hostname verification from a loopback address, as on ZooKeeper's client port.
     pub fn with_localhost_clients(self) -> Context {
         Context { localhost_clients: true, ..self }
+    }
+
+    /// Lets a certificate pass client hostname verification if one of its DNS names resolves to the client's address.
+    #[doc(hidden)]
+    pub fn with_name_lookup(self, is_enabled: bool) -> Context {
+        Context { name_lookup: is_enabled.then(NameLookup::default), ..self }
     }
 
     /// Rejects a peer unless current revocation lists clear its chain. The lists come from `file` (PEM or DER) and from the

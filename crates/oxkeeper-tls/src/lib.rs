@@ -29,6 +29,7 @@ mod file;
 pub mod fuzzing;
 mod key_exchange;
 mod keys;
+mod name_lookup;
 pub mod names;
 pub mod options;
 mod periodic;

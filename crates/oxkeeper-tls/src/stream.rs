@@ -309,6 +309,9 @@ impl Stream {
         if self.client_hosts.iter().any(|host| names::check(certificate, host).is_ok()) {
             return Ok(());
         }
+        if self.context.name_lookup.as_ref().is_some_and(|lookup| lookup.confirms(certificate, address)) {
+            return Ok(());
+        }
         Err(session.fail(why))
     }
 

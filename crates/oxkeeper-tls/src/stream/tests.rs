@@ -234,6 +234,22 @@ fn the_reverse_dns_name_of_an_address_is_not_accepted() {
 }
 
 #[test]
+fn a_name_that_resolves_to_the_peer_is_confirmed_for_that_address_and_certificate_only() {
+    let certificate = |host: &str| rcgen::generate_simple_self_signed([host.to_owned()]).unwrap().cert.der().clone();
+    let lookup = crate::name_lookup::NameLookup::default();
+    let named = certificate("localhost");
+    let loopback = IpAddr::from([127, 0, 0, 1]);
+
+    let start = std::time::Instant::now();
+    while !lookup.confirms(&named, loopback) {
+        assert!(start.elapsed() < TIMEOUT);
+    }
+
+    assert!(!lookup.confirms(&named, IpAddr::from([192, 0, 2, 1])));
+    assert!(!lookup.confirms(&certificate("192.0.2.1"), loopback));
+}
+
+#[test]
 fn untrusted_or_misnamed_peers_are_rejected() {
     let (issuer, other) = (Issuer::new("one"), Issuer::new("other"));
     let member = || issuer.member("a", &["localhost"]);
