@@ -40,6 +40,8 @@ pub const FLOORS: &[Floor] = &[
     floor("pipelined reads", 120_000, "reads were served after a write in flight"),
     floor("pipelined reads in slices", 1500, "such reads took several slices"),
     floor("pipelined reads through a hold", 150, "such reads were deferred by a hold"),
+    floor("dropped trees", 400, "members dropped their tree before loading another"),
+    floor("saved nodes written first", 700, "snapshots wrote their saved nodes first"),
     floor("keeper writes", 30_000, "writes with Keeper's extensions were checked"),
     floor("keeper lists", 13_000, "filtered lists were checked"),
     floor("syncs_checked", 60_000, "syncs were judged"),

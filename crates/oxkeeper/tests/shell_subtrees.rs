@@ -288,8 +288,6 @@ fn the_guide_shows_what_the_shell_prints() {
     both.args(["-c", "exec \"$0\" \"$@\" <lines 2>&1"]).arg(env!("CARGO_BIN_EXE_oxkeeper")).arg("cli");
     both.args(["-server", &format!("127.0.0.1:{}", server.port), "--quiet"]).current_dir(&scratch.0);
     let printed = String::from_utf8(both.output().unwrap().stdout).unwrap();
-    let answers = printed.split("[zk: ").skip(1).map(|rest| rest.split_once("] ").unwrap().1.trim_end());
-    for ((line, due), answer) in shown.iter().zip(answers) {
-        assert_eq!(answer, due, "{line}");
-    }
+    let expected: Vec<&str> = shown.iter().flat_map(|(_, output)| output.lines()).collect();
+    assert_eq!(printed.lines().collect::<Vec<_>>(), expected);
 }

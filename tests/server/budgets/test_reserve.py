@@ -61,8 +61,12 @@ def test_runaway_sessions_leave_the_reserve_to_others(full):
 
 
 def test_an_exhausted_reserve_closes_the_connection_before_its_next_write(full):
+    # A recipe that has run for a while is still no bulk writer.
+    client = Pipeline(full, timeout_ms=600_000)
+    for n in range(40):
+        equal(client.run([create(f"/p{n}"), create(f"/p{n}/lock", flags=EPHEMERAL), delete(f"/p{n}/lock")]), [0, 0, 0])
+
     exhaust_reserve(full)
-    client = Pipeline(full)
     equal(client.run([create("/0"), create("/data", 10)]), [NODE_EXISTS, REFUSED])
 
     for request in (create("/parent"), create("/lock", 1000, flags=EPHEMERAL)):
@@ -100,7 +104,8 @@ def test_plain_connections_are_not_charged_for_tls(scope, unified):
 
 
 def test_equally_full_members_keep_their_leader(scope):
-    servers = trio(scope, SMALL)
+    # Under a smaller limit the leader's buffers can reach the backstop, and the members are then not equally full.
+    servers = trio(scope, SMALL, "memoryLimitInMb=160")
     leader = servers[0]
 
     # Its connections leave the leader's tree a little less than the others'.

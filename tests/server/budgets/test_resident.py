@@ -5,6 +5,7 @@ import re
 from pathlib import Path
 
 import pytest
+
 from harness.admin import OXKEEPER, PROMETHEUS, Server
 from harness.checks import equal, wait
 from harness.ports import free_port

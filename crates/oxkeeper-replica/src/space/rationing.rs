@@ -74,11 +74,12 @@ impl Space {
 
     fn denial(&self, tree: &Tree, request: &PrepRequest, growth: &Growth) -> Verdict {
         let session = request.session;
-        let charged = self.memory_reserve.charged_to(session).max(self.disk_reserve.charged_to(session));
+        let charged =
+            self.memory_reserve.charged_for_parents(session).max(self.disk_reserve.charged_for_parents(session));
 
         let coordinates = match growth.priority {
             Priority::Ephemeral => true,
-            // More empty nodes than that are no recipe's parents.
+            // More empty nodes than that in a row are no recipe's parents.
             Priority::Parent if charged < SMALL_WRITE_BYTES as u64 => true,
             // An elected leader such as Kafka's controller.
             _ => tree.ephemerals_count_of(session) > 0,

@@ -20,6 +20,8 @@ pub(super) struct Reserve {
 #[derive(Debug, Default)]
 struct Account {
     bytes: u64,
+    /// What it was charged for empty nodes since it last requested an ephemeral one.
+    parent_bytes: u64,
     was_denied: bool,
 }
 
@@ -28,7 +30,11 @@ impl Reserve {
         Reserve { size, ..Reserve::default() }
     }
 
-    pub fn charged_to(&self, session: SessionId) -> u64 {
+    pub fn charged_for_parents(&self, session: SessionId) -> u64 {
+        self.accounts.get(&session).map_or(0, |account| account.parent_bytes)
+    }
+
+    fn charged_to(&self, session: SessionId) -> u64 {
         self.accounts.get(&session).map_or(0, |account| account.bytes)
     }
 
@@ -38,6 +44,10 @@ impl Reserve {
             let has_just_ended = now < self.period_end + PERIOD;
             self.accounts.retain(|_, account| has_just_ended && std::mem::take(&mut account.was_denied));
             self.period_end = now + PERIOD;
+        }
+
+        if priority == Priority::Ephemeral {
+            self.accounts.entry(session).and_modify(|account| account.parent_bytes = 0);
         }
 
         // Shares do not stop a writer that keeps opening sessions.
@@ -53,7 +63,11 @@ impl Reserve {
             return false;
         }
 
-        self.accounts.entry(session).or_default().bytes += bytes;
+        let account = self.accounts.entry(session).or_default();
+        account.bytes += bytes;
+        if priority == Priority::Parent {
+            account.parent_bytes += bytes;
+        }
         true
     }
 
