@@ -106,7 +106,7 @@ pub(super) const METRICS: &[Metric] = &[
     ),
     metric(
         "oxkeeper_memory_used_bytes",
-        "What counts against that budget: the tree with room for a copy, watches, and connections.",
+        "What counts against that budget: the tree, watches and connections.",
         GaugeSet(|s, emit| s.reporter.core.memory.uses().into_iter().for_each(|(part, bytes)| emit(part, bytes as i64))),
     )
     .by("part"),
