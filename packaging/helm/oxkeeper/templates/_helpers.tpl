@@ -253,7 +253,7 @@ portUnification={{ ne .Values.tls.servers "only" }}
 ssl.quorum.keyStore.location={{ $stores }}
 ssl.quorum.trustStore.location={{ $stores }}
 sslQuorumReloadCertFiles=true
-{{- /* Turns on host name verification between servers. Without it, a client certificate from the same CA opens the quorum ports. */}}
+{{- /* Images up to 0.1.2 verify host names only with this. Without it, a client certificate from the same CA opens their quorum ports. */}}
 {{- if not (hasKey $config "fips-mode") }}
 fips-mode=false
 {{- end }}

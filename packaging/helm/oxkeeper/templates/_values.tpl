@@ -21,6 +21,7 @@ Unknown keys are refused here, not by the schema, so that one message can name e
   {{- include "oxkeeper.translatePorts" $state }}
   {{- include "oxkeeper.translateEnvironment" $state }}
   {{- include "oxkeeper.translateResources" $state }}
+  {{- include "oxkeeper.translateFipsMode" $state }}
   {{- include "oxkeeper.checkSharedKeys" $state }}
 
   {{- with $state.errors }}
@@ -160,6 +161,18 @@ Unknown keys are refused here, not by the schema, so that one message can name e
 {{- if and $exceedsDefault (eq (toString ($resources.limits).memory) $default.limits.memory) }}
   {{- $_ := set $resources.limits "memory" $request }}
   {{- $_ := set .notices "resources.limits.memory" "raised from 1Gi to the request" }}
+{{- end }}
+{{- end }}
+
+{{- /* Up to 0.1.2 this key deferred host name verification, so the certificates of a release that has it may name no pod. */}}
+{{- define "oxkeeper.translateFipsMode" -}}
+{{- $config := include "oxkeeper.config" (dict "Values" .values) | fromJson }}
+{{- $key := "ssl.quorum.hostnameVerification" }}
+{{- $hasQuorumTls := and (or .values.tls.secretName .values.tls.quorumSecretName) (ne .values.tls.servers "none") }}
+
+{{- if and $hasQuorumTls (eq (get $config "fips-mode" | trim | lower) "true") (not (hasKey $config $key)) }}
+  {{- $_ := set .values.config $key false }}
+  {{- $_ := set .notices "config.fips-mode" (printf "any certificate from the servers' CA can join; set config.%s=true once theirs name the pods" $key) }}
 {{- end }}
 {{- end }}
 
