@@ -93,7 +93,7 @@ service:
   annotations: {}
   ports: {}               # client and tls; default: ports.client and ports.secureClient
   headless:
-    # Replaces RELEASE-oxkeeper-servers in the pods' DNS names. It is rendered as a template, and cannot change later.
+    # Replaces the suffix of RELEASE-oxkeeper-servers in the pods' DNS names. It cannot change later.
     servicenameOverride: ""
     annotations: {}
 

@@ -9,7 +9,8 @@
 {{- end }}
 
 {{- define "oxkeeper.headlessName" -}}
-{{- with (.Values.service.headless).servicenameOverride }}{{ tpl . $ }}{{ else }}{{ include "oxkeeper.name" . }}-servers{{ end }}
+{{- $suffix := (.Values.service.headless).servicenameOverride | default "servers" }}
+{{- printf "%s-%s" (include "oxkeeper.name" .) $suffix | trunc 63 | trimSuffix "-" }}
 {{- end }}
 
 {{- define "oxkeeper.selector" -}}

@@ -197,7 +197,7 @@ Unknown keys are refused here, not by the schema, so that one message can name e
     {{- $_ := set .notices "metrics.enabled" "starts an exporter with zk_* names; prometheus.enabled gives the metrics of Bitnami's chart" }}
   {{- end }}
   {{- if not (.values.service.headless).servicenameOverride }}
-    {{- $advice := printf "if clients address single pods as in Bitnami's chart, install with %s-headless here" (include "oxkeeper.name" .root) }}
+    {{- $advice := "if clients address single pods as in Bitnami's chart, install with the value headless" }}
     {{- $_ := set .notices "service.headless.servicenameOverride" $advice }}
   {{- end }}
 {{- end }}
