@@ -165,6 +165,7 @@ extraVolumeMounts: []
 initContainers: []
 sidecars: []
 
+# Labels, scheduling rules and DNS settings are rendered as templates. Annotations are not.
 priorityClassName: ""
 podAnnotations: {}
 podLabels: {}
@@ -173,7 +174,7 @@ tolerations: []
 # Servers go to different nodes: `soft` where they can, `hard` always. "" sets no rule, and `affinity` replaces it.
 podAntiAffinityPreset: soft
 affinity: {}
-topologySpreadConstraints: []   # of the servers; rendered as a template
+topologySpreadConstraints: []   # of the servers
 schedulerName: ""
 hostAliases: []
 dnsPolicy: ""

@@ -19,7 +19,7 @@ imagePullSecrets:
 {{- end }}
 {{- range $key, $value := pick .Values "nodeSelector" "tolerations" "priorityClassName" "schedulerName" "hostAliases" "dnsPolicy" "dnsConfig" }}
 {{- if $value }}
-{{ dict $key $value | toYaml }}
+{{ tpl (dict $key $value | toYaml) $ }}
 {{- end }}
 {{- end }}
 {{- end }}

@@ -193,6 +193,10 @@ Unknown keys are refused here, not by the schema, so that one message can name e
 {{- end }}
 
 {{- if include "oxkeeper.replacesBitnami" .root }}
+  {{- /* Annotations can hold another tool's templates, such as Vault's, so they stay as they are. */}}
+  {{- range $key, $value := pick .values "podAnnotations" "service" "serviceAccount" }}
+    {{- if contains "{{" (toJson $value) }}{{ $_ := set $.notices $key "templates are not rendered here; write the final text" }}{{ end }}
+  {{- end }}
   {{- if .values.metrics.enabled }}
     {{- $_ := set .notices "metrics.enabled" "starts an exporter with zk_* names; prometheus.enabled gives the metrics of Bitnami's chart" }}
   {{- end }}

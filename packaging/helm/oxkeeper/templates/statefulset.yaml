@@ -46,7 +46,9 @@ metadata:
   labels:
     {{- include "oxkeeper.selector" . | nindent 4 }}
     {{- $labels := mergeOverwrite (include "oxkeeper.commonLabels" . | fromYaml) (.Values.podLabels | default dict) }}
-    {{- with include "oxkeeper.strings" $labels }}{{- . | nindent 4 }}{{- end }}
+    {{- /* Scheduling rules and network policies written for Bitnami's pods select this label. */}}
+    {{- if include "oxkeeper.replacesBitnami" . }}{{ $labels = merge $labels (dict "app.kubernetes.io/component" "zookeeper") }}{{ end }}
+    {{- with include "oxkeeper.strings" $labels }}{{- tpl . $ | nindent 4 }}{{- end }}
   annotations:
     # A changed configuration restarts the servers, one at a time.
     checksum/config: {{ include "oxkeeper.checksum" . }}
@@ -57,7 +59,7 @@ spec:
   {{- include "oxkeeper.podSettings" . | nindent 2 }}
   affinity:
     {{- if .Values.affinity }}
-    {{- toYaml .Values.affinity | nindent 4 }}
+    {{- tpl (toYaml .Values.affinity) . | nindent 4 }}
     {{- else if eq (toString .Values.podAntiAffinityPreset) "hard" }}
     podAntiAffinity:
       requiredDuringSchedulingIgnoredDuringExecution:
