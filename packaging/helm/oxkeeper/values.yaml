@@ -83,7 +83,7 @@ serviceAccount:
   annotations: {}
   automountServiceAccountToken: false
 
-# A memory request above 1Gi raises the default limit with it.
+# A memory request above 1Gi raises the default limit with it. A limit below a default request lowers that request.
 resources:
   requests: {cpu: 250m, memory: 256Mi}
   limits: {memory: 1Gi}

@@ -205,10 +205,15 @@ annotations: {{- . | nindent 2 }}
 
 {{- /* A Kubernetes quantity in bytes. */}}
 {{- define "oxkeeper.bytes" -}}
+{{- include "oxkeeper.quantity" . | float64 | int64 }}
+{{- end }}
+
+{{- /* A Kubernetes quantity as a number, which may have a fraction. */}}
+{{- define "oxkeeper.quantity" -}}
 {{- $units := dict "" 1 "k" 1e3 "M" 1e6 "G" 1e9 "T" 1e12 "Ki" 1024 "Mi" 1048576 "Gi" 1073741824 "Ti" 1099511627776 "m" 0.001 }}
 {{- $size := include "oxkeeper.text" . }}
 {{- $unit := regexFind "[A-Za-z]*$" $size }}
-{{- mulf (trimSuffix $unit $size) (get $units $unit) | int64 }}
+{{- mulf (trimSuffix $unit $size) (get $units $unit) }}
 {{- end }}
 
 {{- /* How far the servers are with TLS among each other. Neighbours in this list understand each other. */}}

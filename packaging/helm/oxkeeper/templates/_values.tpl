@@ -162,6 +162,15 @@ Unknown keys are refused here, not by the schema, so that one message can name e
   {{- $_ := set $resources.limits "memory" $request }}
   {{- $_ := set .notices "resources.limits.memory" "raised from 1Gi to the request" }}
 {{- end }}
+
+{{- range $name, $request := $default.requests }}
+  {{- $limit := get ($resources.limits | default dict) $name | default $request }}
+  {{- $isDefault := eq (get ($resources.requests | default dict) $name | toString) $request }}
+  {{- if and $isDefault (lt (include "oxkeeper.quantity" $limit | float64) (include "oxkeeper.quantity" $request | float64)) }}
+    {{- $_ := set $resources.requests $name $limit }}
+    {{- $_ := set $.notices (print "resources.requests." $name) (printf "lowered from %s to the limit" $request) }}
+  {{- end }}
+{{- end }}
 {{- end }}
 
 {{- /* Up to 0.1.2 this key deferred host name verification, so the certificates of a release that has it may name no pod. */}}
