@@ -195,6 +195,15 @@ Unknown keys are refused here, not by the schema, so that one message can name e
   {{- $_ := set .errors "image.tag" "this is a ZooKeeper version; name the tag of your Oxkeeper image" }}
 {{- end }}
 
+{{- /* An Oxkeeper image may have been pushed under this name, so it is not refused. */}}
+{{- if eq (base (toString .values.image.repository)) "zookeeper" }}
+  {{- $_ := set .notices "image.repository" "this looks like a ZooKeeper image; the pods become ready only with an Oxkeeper image" }}
+{{- end }}
+
+{{- if and (eq (toString (.values.networkPolicy).allowExternal) "false") (not (.values.networkPolicy).enabled) }}
+  {{- $_ := set .notices "networkPolicy.allowExternal" "ignored: every pod can connect unless you set networkPolicy.enabled" }}
+{{- end }}
+
 {{- if and .values.persistence.enabled (not .values.persistence.storageClass) }}
   {{- range $key, $class := pick (.values.global | default dict) "storageClass" "defaultStorageClass" }}
     {{- if $class }}{{ $_ := set $.notices (print "global." $key) "ignored: use persistence.storageClass" }}{{ end }}
