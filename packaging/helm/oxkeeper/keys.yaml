@@ -127,6 +127,21 @@ renamed:
 # Bitnami's keys that templates/_values.tpl converts itself.
 converted: [jvmFlags, resourcesPreset]
 
+# Variables that make the entry point write to Bitnami's directories, which are not on the pods' volumes.
+bitnamiVariables:
+  - ALLOW_ANONYMOUS_LOGIN
+  - ALLOW_EMPTY_PASSWORD
+  - ZOO_AUTOPURGE_INTERVAL
+  - ZOO_ENABLE_ADMIN_SERVER
+  - ZOO_ENABLE_AUTH
+  - ZOO_ENABLE_PROMETHEUS_METRICS
+  - ZOO_ENABLE_QUORUM_AUTH
+  - ZOO_LISTEN_ALLIPS_ENABLED
+  - ZOO_PORT_NUMBER
+  - ZOO_SERVER_ID
+  - ZOO_TLS_CLIENT_ENABLE
+  - ZOO_TLS_QUORUM_ENABLE
+
 # The values of resourcesPreset, each as request and limit.
 presets:
   none: {}

@@ -125,8 +125,11 @@ Unknown keys are refused here, not by the schema, so that one message can name e
   {{- if kindIs "map" . }}{{ $names = append $names (toString .name) }}{{ end }}
 {{- end }}
 
+{{- $isReadOnly := (include "oxkeeper.containerContext" .root | fromYaml).readOnlyRootFilesystem }}
 {{- range $names }}
-  {{- if and (regexMatch "^(ZOO_|ALLOW_ANONYMOUS_LOGIN$)" .) (not (hasSuffix "_DIR" .)) }}
+  {{- if and $isReadOnly (has (trimSuffix "_FILE" .) $.rules.bitnamiVariables) }}
+    {{- $_ := set $.errors (print "extraEnvVars." .) "the pods cannot start with this variable; use config, tls, auth or prometheus" }}
+  {{- else if and (regexMatch "^(ZOO_|ALLOW_ANONYMOUS_LOGIN$)" .) (not (hasSuffix "_DIR" .)) }}
     {{- $_ := set $.notices (print "extraEnvVars." .) "the chart writes zoo.cfg; remove the variable, and use config, tls or auth" }}
   {{- end }}
 {{- end }}
