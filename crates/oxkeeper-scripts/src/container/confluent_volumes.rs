@@ -10,6 +10,7 @@ use std::path::{Path, PathBuf};
 
 const DATA_DIR: &str = "/var/lib/zookeeper/data";
 const DATA_LOG_DIR: &str = "/var/lib/zookeeper/log";
+const NESTED_LOG_DIR: &str = "/var/lib/zookeeper/data/datalog";
 const MOUNTS: &str = "/proc/self/mounts";
 
 /// Returns `dataDir` and `dataLogDir`.
@@ -18,8 +19,14 @@ pub(super) fn choose(variables: &Variables) -> Result<(PathBuf, PathBuf), String
     let confluent_data = variables.below_root(DATA_DIR);
     let confluent_log = variables.below_root(DATA_LOG_DIR);
 
-    let data = choose_between(&confluent_data, &variables.path("ZOO_DATA_DIR", "/data"), &root)?;
-    let log = choose_between(&confluent_log, &variables.path("ZOO_DATA_LOG_DIR", "/datalog"), &root)?;
+    let official_data = variables.path("ZOO_DATA_DIR", "/data");
+    let data = choose_between(&confluent_data, &official_data, &root)?;
+
+    // Many compose files mount only the data directory. Logs on an anonymous volume would not outlive the container.
+    let is_new_on_volume = data != official_data && !has_data(&data);
+    let has_nested_logs = has_data(&variables.below_root(NESTED_LOG_DIR));
+    let fallback = if is_new_on_volume || has_nested_logs { NESTED_LOG_DIR } else { "/datalog" };
+    let log = choose_between(&confluent_log, &variables.path("ZOO_DATA_LOG_DIR", fallback), &root)?;
 
     // The logs are probably on an anonymous volume of the previous container.
     if has_data(&confluent_data) && log != confluent_log && !has_data(&log) {
