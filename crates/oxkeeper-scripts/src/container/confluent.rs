@@ -155,17 +155,20 @@ pub(super) fn plan(variables: &Variables) -> Result<Plan, String> {
 }
 
 /// Many compose files mix the variables of two images. The other image's `plan`, which `selector` has selected, applies
-/// unless that would drop an ensemble, a security setting or existing data.
+/// unless that would drop an ensemble, a security setting, a volume or existing data.
 pub(super) fn defer_to(mut plan: Plan, selector: &str, variables: &Variables) -> Result<Plan, String> {
     let Some(name) = selected_by(variables) else {
         return Ok(plan);
     };
 
-    let is_configured = variables.value("ZOO_SERVERS").is_some() || plan.conf_dir.join("zoo.cfg").exists();
+    let has_zoo_cfg = plan.conf_dir.join("zoo.cfg").exists();
+    let misses_volume = !has_zoo_cfg && confluent_volumes::would_miss_volume(variables, &plan.data_dir)?;
+
+    let is_configured = variables.value("ZOO_SERVERS").is_some() || has_zoo_cfg;
     let is_needed = name != "ZOOKEEPER_CLIENT_PORT"
         || variables.or("KAFKA_OPTS", "").contains("auth")
         || confluent_volumes::has_other_data(variables, &plan.data_dir);
-    if is_needed && !is_configured {
+    if misses_volume || (is_needed && !is_configured) {
         return Err(format!(
             "{name} belongs to Confluent's image and {selector} to another; keep the variables of only one image"
         ));

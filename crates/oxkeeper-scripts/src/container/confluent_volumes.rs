@@ -8,6 +8,7 @@ use super::files;
 use super::variables::Variables;
 use std::path::{Path, PathBuf};
 
+const HOME: &str = "/var/lib/zookeeper";
 const DATA_DIR: &str = "/var/lib/zookeeper/data";
 const DATA_LOG_DIR: &str = "/var/lib/zookeeper/log";
 const NESTED_LOG_DIR: &str = "/var/lib/zookeeper/data/datalog";
@@ -43,6 +44,15 @@ pub(super) fn choose(variables: &Variables) -> Result<(PathBuf, PathBuf), String
 pub(super) fn has_other_data(variables: &Variables, data_dir: &Path) -> bool {
     let confluent = variables.below_root(DATA_DIR);
     has_data(&confluent) && !files::is_same(&confluent, data_dir)
+}
+
+/// Whether a server in `data_dir` would start empty and leave a volume at Confluent's path unused.
+pub(super) fn would_miss_volume(variables: &Variables, data_dir: &Path) -> Result<bool, String> {
+    if has_data(data_dir) || data_dir.starts_with(variables.below_root(HOME)) {
+        return Ok(false);
+    }
+
+    is_on_volume(&variables.below_root(DATA_DIR), &variables.below_root("/"))
 }
 
 /// Existing data decides. A new server takes Confluent's directory only if that is on a volume.
