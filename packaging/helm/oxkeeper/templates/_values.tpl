@@ -21,6 +21,7 @@ Unknown keys are refused here, not by the schema, so that one message can name e
   {{- include "oxkeeper.translatePorts" $state }}
   {{- include "oxkeeper.translateEnvironment" $state }}
   {{- include "oxkeeper.translateResources" $state }}
+  {{- include "oxkeeper.translateFipsMode" $state }}
   {{- include "oxkeeper.checkSharedKeys" $state }}
 
   {{- with $state.errors }}
@@ -124,8 +125,11 @@ Unknown keys are refused here, not by the schema, so that one message can name e
   {{- if kindIs "map" . }}{{ $names = append $names (toString .name) }}{{ end }}
 {{- end }}
 
+{{- $isReadOnly := (include "oxkeeper.containerContext" .root | fromYaml).readOnlyRootFilesystem }}
 {{- range $names }}
-  {{- if and (regexMatch "^(ZOO_|ALLOW_ANONYMOUS_LOGIN$)" .) (not (hasSuffix "_DIR" .)) }}
+  {{- if and $isReadOnly (has (trimSuffix "_FILE" .) $.rules.bitnamiVariables) }}
+    {{- $_ := set $.errors (print "extraEnvVars." .) "the pods cannot start with this variable; use config, tls, auth or prometheus" }}
+  {{- else if and (regexMatch "^(ZOO_|ALLOW_ANONYMOUS_LOGIN$)" .) (not (hasSuffix "_DIR" .)) }}
     {{- $_ := set $.notices (print "extraEnvVars." .) "the chart writes zoo.cfg; remove the variable, and use config, tls or auth" }}
   {{- end }}
 {{- end }}
@@ -161,6 +165,27 @@ Unknown keys are refused here, not by the schema, so that one message can name e
   {{- $_ := set $resources.limits "memory" $request }}
   {{- $_ := set .notices "resources.limits.memory" "raised from 1Gi to the request" }}
 {{- end }}
+
+{{- range $name, $request := $default.requests }}
+  {{- $limit := get ($resources.limits | default dict) $name | default $request }}
+  {{- $isDefault := eq (get ($resources.requests | default dict) $name | toString) $request }}
+  {{- if and $isDefault (lt (include "oxkeeper.quantity" $limit | float64) (include "oxkeeper.quantity" $request | float64)) }}
+    {{- $_ := set $resources.requests $name $limit }}
+    {{- $_ := set $.notices (print "resources.requests." $name) (printf "lowered from %s to the limit" $request) }}
+  {{- end }}
+{{- end }}
+{{- end }}
+
+{{- /* Up to 0.1.2 this key deferred host name verification, so the certificates of a release that has it may name no pod. */}}
+{{- define "oxkeeper.translateFipsMode" -}}
+{{- $config := include "oxkeeper.config" (dict "Values" .values) | fromJson }}
+{{- $key := "ssl.quorum.hostnameVerification" }}
+{{- $hasQuorumTls := and (or .values.tls.secretName .values.tls.quorumSecretName) (ne .values.tls.servers "none") }}
+
+{{- if and $hasQuorumTls (eq (get $config "fips-mode" | trim | lower) "true") (not (hasKey $config $key)) }}
+  {{- $_ := set .values.config $key false }}
+  {{- $_ := set .notices "config.fips-mode" (printf "any certificate from the servers' CA can join; set config.%s=true once theirs name the pods" $key) }}
+{{- end }}
 {{- end }}
 
 {{- /* Keys that both charts have, with different meanings. */}}
@@ -173,6 +198,15 @@ Unknown keys are refused here, not by the schema, so that one message can name e
   {{- $_ := set .errors "image.tag" "this is a ZooKeeper version; name the tag of your Oxkeeper image" }}
 {{- end }}
 
+{{- /* An Oxkeeper image may have been pushed under this name, so it is not refused. */}}
+{{- if eq (base (toString .values.image.repository)) "zookeeper" }}
+  {{- $_ := set .notices "image.repository" "this looks like a ZooKeeper image; the pods become ready only with an Oxkeeper image" }}
+{{- end }}
+
+{{- if and (eq (toString (.values.networkPolicy).allowExternal) "false") (not (.values.networkPolicy).enabled) }}
+  {{- $_ := set .notices "networkPolicy.allowExternal" "ignored: every pod can connect unless you set networkPolicy.enabled" }}
+{{- end }}
+
 {{- if and .values.persistence.enabled (not .values.persistence.storageClass) }}
   {{- range $key, $class := pick (.values.global | default dict) "storageClass" "defaultStorageClass" }}
     {{- if $class }}{{ $_ := set $.notices (print "global." $key) "ignored: use persistence.storageClass" }}{{ end }}
@@ -180,11 +214,15 @@ Unknown keys are refused here, not by the schema, so that one message can name e
 {{- end }}
 
 {{- if include "oxkeeper.replacesBitnami" .root }}
+  {{- /* Annotations can hold another tool's templates, such as Vault's, so they stay as they are. */}}
+  {{- range $key, $value := pick .values "podAnnotations" "service" "serviceAccount" }}
+    {{- if contains "{{" (toJson $value) }}{{ $_ := set $.notices $key "templates are not rendered here; write the final text" }}{{ end }}
+  {{- end }}
   {{- if .values.metrics.enabled }}
     {{- $_ := set .notices "metrics.enabled" "starts an exporter with zk_* names; prometheus.enabled gives the metrics of Bitnami's chart" }}
   {{- end }}
   {{- if not (.values.service.headless).servicenameOverride }}
-    {{- $advice := printf "if clients address single pods as in Bitnami's chart, install with %s-headless here" (include "oxkeeper.name" .root) }}
+    {{- $advice := "if clients address single pods as in Bitnami's chart, install with the value headless" }}
     {{- $_ := set .notices "service.headless.servicenameOverride" $advice }}
   {{- end }}
 {{- end }}
