@@ -40,14 +40,10 @@ has_lost_no_log() { [ -z "$(log_checksums | comm -13 - "$work/logs-before")" ] |
 
 cli set /app/config bad
 for id in 1 2 3; do on $id; section "Restore copied files" 1; done
-# zk3 has a dataLogDir, so its operator edits the block.
-cp "$page" zk1.md
-cp "$page" zk2.md
-sed 's#^  logs=.*#&/logs#' "$page" >zk3.md
 for id in 1 2 3; do
   on $id
   log_checksums >"$work/logs-before"
-  page=zk$id.md procedure "Restore copied files" 2 has_lost_no_log
+  procedure "Restore copied files" 2 has_lost_no_log
   has_lost_no_log
 done
 all_are_good
