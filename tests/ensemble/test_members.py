@@ -8,7 +8,7 @@ import subprocess
 import pytest
 
 from harness import wire
-from harness.admin import certificate, ensemble, start_all
+from harness.admin import certificate, ensemble, start_all, stores
 from harness.checks import TIMEOUT, wait
 from harness.cluster import Cluster
 from harness.environment import BINARY, OXKEEPER
@@ -84,8 +84,8 @@ def test_another_hosts_certificate_does_not_join(scope):
     trusted = scope.dir / "trusted.pem"
     trusted.write_text(member.read_text() + stranger.read_text())
 
-    stores = f"ssl.quorum.keyStore.location={member}", f"ssl.quorum.trustStore.location={trusted}"
-    first, second, third = ensemble(scope, 3, "sslQuorum=true", *stores)
+    settings = f"ssl.quorum.keyStore.location={member}", f"ssl.quorum.trustStore.location={trusted}"
+    first, second, third = ensemble(scope, 3, "sslQuorum=true", *settings)
     third.configure(f"ssl.quorum.keyStore.location={stranger}")
     reason = f"the certificate is for 192.0.2.1, not for {HOST}"
     assert reason in oxkeeper("check", third.config)
@@ -97,6 +97,15 @@ def test_another_hosts_certificate_does_not_join(scope):
     first.logs(reason)
     second.logs(reason)
     assert mode(third) is None
+
+
+def test_a_backup_reaches_a_leader_that_lists_itself_as_the_wildcard_address(scope):
+    member = certificate(scope, "member", "IP:192.0.2.1")
+    [leader] = ensemble(scope, 1, "standaloneEnabled=false", "sslQuorum=true", stores(member))
+    leader.configure(f"{leader.member('0.0.0.0')};{HOST}:{leader.port}")
+    start_all([leader])
+
+    assert "safe through" in oxkeeper("backup", leader.config, scope.dir / "archive")
 
 
 @pytest.mark.needs("zookeeper")

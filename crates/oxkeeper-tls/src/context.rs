@@ -7,7 +7,7 @@
 use crate::default_provider;
 use crate::expiry::{self, Lifetime};
 use crate::keys::Keys;
-use crate::name_lookup::NameLookup;
+use crate::name_lookup::{NameLookup, dns_names};
 use crate::options::{ClientAuth, Options, StoreFile};
 use crate::periodic::Periodic;
 use crate::revocation::Revocation;
@@ -17,7 +17,7 @@ use crate::{TlsError, describe, store};
 use rustls::client::Resumption;
 use rustls::client::danger::ServerCertVerifier;
 use rustls::crypto::CryptoProvider;
-use rustls::pki_types::UnixTime;
+use rustls::pki_types::{CertificateDer, UnixTime};
 use rustls::server::{NoClientAuth, NoServerSessionStorage};
 use rustls::{ClientConfig, ServerConfig, SupportedCipherSuite, SupportedProtocolVersion};
 use std::net::IpAddr;
@@ -255,6 +255,15 @@ impl Context {
         crate::names::check(&keys.default_for(Role::Server).certified.cert[0], host)
     }
 
+    /// Whether `certificate` is the one that this context dials with, or shares a DNS name with it, as after a renewal.
+    pub(crate) fn is_own_identity(&self, certificate: &CertificateDer<'_>) -> bool {
+        let Some(keys) = self.current().keys else { return false };
+        let own = &keys.default_for(Role::Client).certified.cert[0];
+        let names = dns_names(own).unwrap_or_default();
+
+        own[..] == certificate[..] || names.iter().any(|name| crate::names::check(certificate, name).is_ok())
+    }
+
     /// When the first certificate of the presented chain expires, in seconds since 1970. `None` without a key store.
     pub fn certificate_expiry(&self) -> Option<i64> {
         let keys = self.current().keys?;
@@ -267,13 +276,15 @@ impl Context {
         self.current().server.expect("it was loaded for a server")
     }
 
-    /// For the next connection that is dialled. A certificate for the host's `address` is accepted too.
+    /// For the next connection that is dialled. A certificate for the host's `address` is accepted too. The wildcard address leads
+    /// to this host and is in no certificate, so there only the chain is verified.
     pub fn client(&self, address: Option<IpAddr>) -> Arc<ClientConfig> {
         let Loaded { client, trust, .. } = self.current();
         let config = client.expect("it was loaded for a client");
         let Some(trust) = trust.filter(|_| address.is_some() && self.options.server_names) else { return config };
+        let named = address.is_some_and(|address| !address.is_unspecified());
         let mut config = (*config).clone();
-        config.dangerous().set_certificate_verifier(Arc::new(OfServer { trust, named: true, address }));
+        config.dangerous().set_certificate_verifier(Arc::new(OfServer { trust, named, address }));
         Arc::new(config)
     }
 

@@ -73,7 +73,7 @@ fn resolves_to(name: &str, address: IpAddr) -> bool {
 }
 
 /// The names that [`crate::names::check`] accepts, without wildcards.
-fn dns_names(certificate: &CertificateDer<'_>) -> Option<Vec<String>> {
+pub(crate) fn dns_names(certificate: &CertificateDer<'_>) -> Option<Vec<String>> {
     let (_, parsed) = X509Certificate::from_der(certificate).ok()?;
     let extension = parsed.subject_alternative_name().ok()?;
 

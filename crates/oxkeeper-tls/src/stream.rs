@@ -309,6 +309,14 @@ impl Stream {
         if self.client_hosts.iter().any(|host| names::check(certificate, host).is_ok()) {
             return Ok(());
         }
+
+        // A member that lists itself as 0.0.0.0 has no name among the hosts, but a local backup presents its certificate.
+        let is_wildcard = |host: &String| host.parse::<IpAddr>().is_ok_and(|host| host.is_unspecified());
+        let is_unnamed = self.client_hosts.iter().any(is_wildcard);
+        if is_unnamed && address.is_loopback() && self.context.is_own_identity(certificate) {
+            return Ok(());
+        }
+
         if self.context.name_lookup.as_ref().is_some_and(|lookup| lookup.confirms(certificate, address)) {
             return Ok(());
         }
