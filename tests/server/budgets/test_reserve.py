@@ -19,6 +19,8 @@ NO_NODE = -101
 BAD_VERSION = -103
 NODE_EXISTS = -110
 NOT_TRIED = -2
+CONTAINER = 4
+CREATE_CONTAINER = 19
 
 
 def fill(server):
@@ -58,6 +60,14 @@ def test_runaway_sessions_leave_the_reserve_to_others(full):
     for _ in range(200):
         equal(client.one(create("/lock/holder", 3000, flags=EPHEMERAL)), 0)
         equal(client.one(delete("/lock/holder")), 0)
+
+
+def test_containers_beyond_the_share_close_the_connection(full):
+    def container(n):
+        _, *body = create(f"/lock-{n}", flags=CONTAINER)
+        return CREATE_CONTAINER, *body
+
+    assert Pipeline(full).until_closed(container, 1).count(0) > 100
 
 
 def test_an_exhausted_reserve_closes_the_connection_before_its_next_write(full):

@@ -28,6 +28,7 @@ pub(super) enum Priority {
 pub(super) struct Growth {
     pub is_small: bool,
     pub priority: Priority,
+    pub creates_container: bool,
     pub added_bytes: u64,
     pub freed_bytes: u64,
     pub log_bytes: u64,
@@ -92,6 +93,7 @@ impl Growth {
     fn add_create(&mut self, tree: &Tree, request: &CreateRequest) {
         let mode = CreateMode::from_flag(request.flags).unwrap_or(CreateMode::Persistent);
         self.creates = true;
+        self.creates_container |= mode == CreateMode::Container;
 
         if mode.is_ephemeral() {
             self.priority = Priority::Ephemeral;

@@ -78,6 +78,8 @@ impl Space {
 
         let coordinates = match growth.priority {
             Priority::Ephemeral => true,
+            // Curator creates one for each lock path, and the session gets no refund when the server deletes it.
+            Priority::Parent if growth.creates_container => true,
             // More empty nodes than that are no recipe's parents.
             Priority::Parent if charged < SMALL_WRITE_BYTES as u64 => true,
             // An elected leader such as Kafka's controller.
