@@ -70,6 +70,16 @@ def test_containers_beyond_the_share_close_the_connection(full):
     assert Pipeline(full).until_closed(container, 1).count(0) > 100
 
 
+def test_a_lock_with_the_creators_acl_does_not_use_up_the_share(full):
+    client = Pipeline(full)
+    equal(client.one((100, 0, "digest", "ann:secret")), 0)
+    creator = 1, 31, "auth", ""
+
+    for _ in range(1200):
+        equal(client.one(create("/lock", acl=creator, flags=EPHEMERAL)), 0)
+        equal(client.one(delete("/lock")), 0)
+
+
 def test_an_exhausted_reserve_closes_the_connection_before_its_next_write(full):
     exhaust_reserve(full)
     client = Pipeline(full)

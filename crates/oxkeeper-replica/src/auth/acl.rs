@@ -102,7 +102,7 @@ impl<'a> ValidAcl<'a> {
     }
 }
 
-fn is_auth(entry: &Acl) -> bool {
+pub(crate) fn is_auth(entry: &Acl) -> bool {
     entry.id.scheme == "auth"
 }
 

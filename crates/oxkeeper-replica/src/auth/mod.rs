@@ -12,7 +12,7 @@ pub mod password;
 mod scheme;
 mod secret;
 
-pub(crate) use acl::{ValidAcl, entry_bytes};
+pub(crate) use acl::{ValidAcl, entry_bytes, is_auth};
 pub use acl::{allowed, fixup_acl, masked_acl};
 pub use digest::digest_id;
 pub use ip::ip_id;

@@ -1,6 +1,7 @@
 //! What a write would add to the memory and the log.
 
 use super::Shortage;
+use crate::auth::is_auth;
 use oxkeeper_proto::client::keeper::{Write, Writes};
 use oxkeeper_proto::client::{CreateRequest, CreateTtlRequest, DeleteRequest, MultiOp, SetAclRequest, SetDataRequest};
 use oxkeeper_proto::jute::{DecodeError, Reader};
@@ -104,7 +105,9 @@ impl Growth {
         // Recipes create their parents again and again.
         if mode.is_sequential() || tree.node(&request.path).is_none() {
             self.added_bytes += node_bytes(&request.path, request.data);
-            self.add_acl(tree, request.acl.as_deref());
+
+            // The tree holds `auth` expanded, so it would look new each time, and a delete refunds no ACL.
+            self.add_acl(tree, request.acl.as_deref().filter(|acl| !acl.iter().any(is_auth)));
         }
     }
 
