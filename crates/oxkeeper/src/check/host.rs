@@ -75,10 +75,11 @@ pub fn check_memory(config: &ServerConfig, needed: u64, out: &mut Section) {
     if let Some(system) = MemoryLimit::of_system().filter(|system| system.bytes < limit.bytes) {
         out.warn(format!("memoryLimitInMb exceeds the {} MiB of {}; lower it", system.bytes / MIB, system.source));
     }
+
+    // Connections and watches count against the budget too, so a full server's tree is a little below it.
+    let tree_max = limit.budget() / 32 * 31;
     let (status, advice) = match needed {
-        _ if needed >= limit.budget() => {
-            (Status::Fail, ", so creates will be refused; raise the limit or delete nodes")
-        }
+        _ if needed >= tree_max => (Status::Fail, ", so creates will be refused; raise the limit or delete nodes"),
         _ if limit.bytes < MEMORY_MIN => (Status::Warn, "; the server needs at least 32 MiB to stay within a limit"),
         _ if needed >= limit.warning() => (Status::Warn, "; raise the limit before it is used up"),
         _ => (Status::Ok, ""),
