@@ -14,6 +14,7 @@ mod huge_pages;
 mod logging;
 mod members;
 mod names;
+mod oom;
 mod quickstart;
 mod resolve;
 mod server;

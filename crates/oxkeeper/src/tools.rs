@@ -2,7 +2,7 @@
 //!
 //! clap never parses these. It only describes them, for `--help`, completions, man pages and the command reference.
 
-use crate::{four_letter_word, server};
+use crate::{four_letter_word, oom, server};
 use clap::{Command, arg};
 use oxkeeper_tools::{compare, hash, purge, snapshot, summary, txnlog, verify};
 use std::ffi::OsString;
@@ -14,7 +14,7 @@ pub fn run(mut arguments: impl Iterator<Item = OsString>) -> Option<ExitCode> {
     // The number is the tool's exit status for a usage error.
     let (tool, usage_status): (fn(Vec<String>) -> ExitCode, u8) = match name.as_str() {
         "cli" => (oxkeeper_cli::run, 2),
-        "verify" => (|words| verify::run(words, &server::place_in), 3),
+        "verify" => (run_verify, 3),
         "hash" => (run_hash, 3),
         "cleanup" => (purge::run, 1),
         "txnlog" => (txnlog::run, 1),
@@ -45,7 +45,13 @@ pub fn run(mut arguments: impl Iterator<Item = OsString>) -> Option<ExitCode> {
     Some(ExitCode::from(usage_status))
 }
 
+fn run_verify(words: Vec<String>) -> ExitCode {
+    oom::prefer_as_victim();
+    verify::run(words, &server::place_in)
+}
+
 fn run_hash(words: Vec<String>) -> ExitCode {
+    oom::prefer_as_victim();
     hash::run(words, &server::place_in, &|host, port| four_letter_word::ask(host, port, "hash"))
 }
 

@@ -1,8 +1,13 @@
 """`check` and the file tools on a server that is short of memory."""
 
+import os
 import subprocess
+from pathlib import Path
+
+import pytest
 
 from harness.admin import Server
+from harness.checks import equal
 from harness.environment import BINARY
 
 from .load import Pipeline
@@ -19,3 +24,13 @@ def test_a_tree_that_leaves_no_room_for_its_clients_is_a_no_go(scope):
 
     report = subprocess.run([BINARY, "check", server.config], capture_output=True, text=True, check=False).stdout
     assert "NO-GO" in report and "creates will be refused" in report, report
+
+
+@pytest.mark.parametrize("tool", ["check", "verify", "hash"])
+def test_the_kernel_kills_a_tool_before_the_server(scope, tool):
+    server = Server(scope).start().ready()
+
+    with subprocess.Popen([BINARY, tool, server.config], stdout=subprocess.DEVNULL) as process:
+        # The score stays readable until the process is reaped.
+        os.waitid(os.P_PID, process.pid, os.WEXITED | os.WNOWAIT)
+        equal(Path(f"/proc/{process.pid}/oom_score_adj").read_text(), "1000\n")

@@ -42,6 +42,8 @@ pub struct CheckArguments {
 }
 
 pub fn run(arguments: &CheckArguments) -> ExitCode {
+    crate::oom::prefer_as_victim();
+
     let mut report = Report::default();
     check_all(arguments, &mut report);
     let text = if arguments.json { report.json() } else { report.table() };
