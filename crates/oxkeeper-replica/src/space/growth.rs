@@ -1,6 +1,7 @@
 //! What a write would add to the memory and the log.
 
 use super::Shortage;
+use crate::auth::is_auth;
 use oxkeeper_proto::client::keeper::{Write, Writes};
 use oxkeeper_proto::client::{CreateRequest, CreateTtlRequest, DeleteRequest, MultiOp, SetAclRequest, SetDataRequest};
 use oxkeeper_proto::jute::{DecodeError, Reader};
@@ -28,6 +29,7 @@ pub(super) enum Priority {
 pub(super) struct Growth {
     pub is_small: bool,
     pub priority: Priority,
+    pub creates_container: bool,
     pub added_bytes: u64,
     pub freed_bytes: u64,
     pub log_bytes: u64,
@@ -92,6 +94,7 @@ impl Growth {
     fn add_create(&mut self, tree: &Tree, request: &CreateRequest) {
         let mode = CreateMode::from_flag(request.flags).unwrap_or(CreateMode::Persistent);
         self.creates = true;
+        self.creates_container |= mode == CreateMode::Container;
 
         if mode.is_ephemeral() {
             self.priority = Priority::Ephemeral;
@@ -102,7 +105,9 @@ impl Growth {
         // Recipes create their parents again and again.
         if mode.is_sequential() || tree.node(&request.path).is_none() {
             self.added_bytes += node_bytes(&request.path, request.data);
-            self.add_acl(tree, request.acl.as_deref());
+
+            // The tree holds `auth` expanded, so it would look new each time, and a delete refunds no ACL.
+            self.add_acl(tree, request.acl.as_deref().filter(|acl| !acl.iter().any(is_auth)));
         }
     }
 
