@@ -99,6 +99,19 @@ def test_another_hosts_certificate_does_not_join(scope):
     assert mode(third) is None
 
 
+def test_another_members_certificate_does_not_join(scope):
+    member = certificate(scope, "member", "IP:127.0.0.2")
+    first, second, third = servers = ensemble(scope, 3, "sslQuorum=true", stores(member))
+    for server in servers:
+        server.configure(first.member("127.0.0.2"), second.member("127.0.0.2"), third.member("127.0.0.3"))
+
+    start_all([first, second])
+    third.start().wait("ruok", "imok")
+    for server in first, second:
+        server.logs("nor for the host of server 3")
+    assert mode(third) is None
+
+
 def test_a_backup_reaches_a_leader_that_lists_itself_as_the_wildcard_address(scope):
     member = certificate(scope, "member", "IP:192.0.2.1")
     [leader] = ensemble(scope, 1, "standaloneEnabled=false", "sslQuorum=true", stores(member))

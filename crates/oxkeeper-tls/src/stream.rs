@@ -287,7 +287,7 @@ impl Stream {
             let connection = session.connection.as_mut().expect("a handshake has a connection");
             flush(&self.socket, connection)?;
             if !connection.is_handshaking() {
-                self.check_name(session)?;
+                self.check_name(session, &self.client_hosts)?;
                 self.enter(Stage::Secured);
                 return Ok(Stage::Secured);
             }
@@ -299,20 +299,26 @@ impl Stream {
         }
     }
 
-    /// The client's address must match its certificate.
-    fn check_name(&self, session: &mut Session) -> io::Result<()> {
+    /// Narrows [`Stream::with_client_hosts`] once the client has stated which of them it is.
+    #[doc(hidden)]
+    pub fn check_client_hosts(&self, hosts: &[String]) -> io::Result<()> {
+        self.check_name(&mut self.session(), hosts)
+    }
+
+    /// The client's certificate must match its address or one of `hosts`.
+    fn check_name(&self, session: &mut Session, hosts: &[String]) -> io::Result<()> {
         let (options, connection) = (&self.context.options, session.connection.as_ref());
         let Some(Connection::Server(connection)) = connection.filter(|_| options.client_names) else { return Ok(()) };
         let Some(certificate) = connection.peer_certificates().and_then(|chain| chain.first()) else { return Ok(()) };
         let address = self.socket.peer_addr()?.ip().to_canonical();
         let Err(why) = self.context.check_client_address(certificate, address) else { return Ok(()) };
-        if self.client_hosts.iter().any(|host| names::check(certificate, host).is_ok()) {
+        if hosts.iter().any(|host| names::check(certificate, host).is_ok()) {
             return Ok(());
         }
 
         // A member that lists itself as 0.0.0.0 has no name among the hosts, but a local backup presents its certificate.
         let is_wildcard = |host: &String| host.parse::<IpAddr>().is_ok_and(|host| host.is_unspecified());
-        let is_unnamed = self.client_hosts.iter().any(is_wildcard);
+        let is_unnamed = hosts.iter().any(is_wildcard);
         if is_unnamed && address.is_loopback() && self.context.is_own_identity(certificate) {
             return Ok(());
         }

@@ -312,6 +312,14 @@ impl TcpStream {
             _ => Ok(()),
         }
     }
+    /// See [`Secured::check_client_hosts`].
+    #[doc(hidden)]
+    pub fn check_client_hosts(&self, hosts: &[String]) -> io::Result<()> {
+        match &self.0 {
+            Stream::Secured(secured) => secured.check_client_hosts(hosts),
+            _ => Ok(()),
+        }
+    }
     pub fn protection(&self) -> Protection {
         match &self.0 {
             Stream::Secured(secured) => match secured.stage() {

@@ -2,6 +2,7 @@
 
 use super::address::Place;
 use crate::util::lock::lock;
+use oxkeeper_machine::net::TcpStream;
 use oxkeeper_machine::sync::{Arc, Mutex};
 use oxkeeper_types::ServerId;
 use oxkeeper_types::ensemble::{Ensemble, MemberAddress, Role};
@@ -71,6 +72,15 @@ impl Directory {
     /// The hosts of all members.
     pub fn hosts(&self) -> Vec<String> {
         self.addresses().into_iter().flatten().map(|address| address.host.clone()).collect()
+    }
+    /// The handshake accepts any member's certificate, as a backup needs. A peer that claims a member's ID needs that member's.
+    pub(super) fn check_certificate(&self, server: ServerId, socket: &TcpStream) -> Result<(), String> {
+        if !self.is_member(server) {
+            return Ok(());
+        }
+
+        let hosts: Vec<String> = self.election_places(server).into_iter().map(|place| place.host).collect();
+        socket.check_client_hosts(&hosts).map_err(|error| format!("{error}, nor for the host of server {}", server.0))
     }
     /// The addresses of each active and proposed member.
     pub(crate) fn addresses(&self) -> Vec<&[MemberAddress]> {

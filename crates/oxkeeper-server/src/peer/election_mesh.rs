@@ -214,6 +214,9 @@ impl Mesh {
             return self.close(registry, slot, "the peer uses this server's id: two servers have the same myid");
         }
         let directory = self.shared.directory.get();
+        if let Err(why) = directory.check_certificate(server, &self.links[slot].socket) {
+            return self.close(registry, slot, &why);
+        }
         let non_members = self.peers.keys().filter(|id| !directory.is_member(**id)).count();
         if !directory.is_member(server) && !self.peers.contains_key(&server) && non_members >= ELECTION_STRANGERS_MAX {
             return self.close(registry, slot, "too many connections from servers outside the membership");

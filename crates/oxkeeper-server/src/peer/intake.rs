@@ -288,7 +288,7 @@ impl FrameDecoder {
             match read.map_err(|fault| describe_malformed(&fault.to_string()))? {
                 PacketRead::Partial => break,
                 PacketRead::Whole { packet, consumed } => {
-                    identify_learner(link, &packet);
+                    identify_learner(shared, link, &packet)?;
                     if let Some(status) = oxkeeper_proto::status::of_handshake(&packet, &rest[..consumed]) {
                         let event = AdmissionEvent::HandshakeStatus { link: link.id, status: status.into() };
                         self.events.push(Event::Admission(event).into());
@@ -369,13 +369,18 @@ fn describe_malformed(fault: &str) -> String {
 }
 
 /// Names the link after the learner that introduces itself.
-fn identify_learner(link: &PeerLink, packet: &Packet) {
+fn identify_learner(shared: &PeerShared, link: &PeerLink, packet: &Packet) -> Result<(), String> {
     if let Packet::FollowerInfo { info, .. } | Packet::ObserverInfo { info, .. } = packet {
+        if let Some(server) = info.server {
+            shared.directory.get().check_certificate(server, &link.socket)?;
+        }
+
         let server = info.server.map_or(-1, |server| server.0);
         let is_follower = matches!(packet, Packet::FollowerInfo { .. });
         link.introduced(server, is_follower, FLOW_CONTROL.any_in(info.protocol_version));
         tracing::info!("{} connected as a learner", link.peer());
     }
+    Ok(())
 }
 
 /// The minimum length of the packet that begins with `start`.
