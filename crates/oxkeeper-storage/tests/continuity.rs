@@ -129,6 +129,15 @@ fn a_standalone_server_refuses_a_gap_after_its_snapshot() {
 }
 
 #[test]
+fn a_member_refuses_a_log_that_continues_a_missing_standalone_run() {
+    let mut history = History::empty();
+    history.commit_without_logging(1, create("/a", 1));
+    history.log(0x1_0000_0001, set("/a", 1));
+
+    assert_eq!(history.gap(), (0, 0x1_0000_0001));
+}
+
+#[test]
 fn a_leader_with_other_digests_proves_no_gap() {
     let mut history = History::with_node("/a");
     history.record_second_epoch(0x1_0000_0001);

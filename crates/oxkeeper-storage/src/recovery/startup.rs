@@ -370,8 +370,8 @@ fn replay(
         && options.epochs
         && *path == dirs.log_path(got)
         && !is_next_number(after, got)
-        // Nothing precedes the first transaction of the first leader. An older release's blank snapshot has another digest.
-        && (after, got) != (Zxid::ZERO, Zxid::new(Epoch(1), 1))
+        // An older release's blank snapshot has another digest, and only a standalone run can precede the first leader.
+        && ((after, got) != (Zxid::ZERO, Zxid::new(Epoch(1), 1)) || replayer.continuity.lacks_a_write())
         && replayer.continues_another_tree()
     {
         return Err(StorageError::Gap { path: path.clone(), offset: 0, last: after, got, advice: GAP_ADVICE });
