@@ -84,6 +84,9 @@ fn resolve(arguments: &ResolveArguments) -> Outcome {
         approve(impact::assess(decision, &survey), arguments)?;
     }
 
+    // The server may run as another user, and must be able to read the decision.
+    rustix::process::umask(rustix::fs::Mode::from_raw_mode(0o022));
+
     if arguments.dry_run {
         Ok(format!("`resolve {decision}` fits this server's files. Nothing was changed"))
     } else if place.is_served() {
@@ -131,8 +134,6 @@ fn apply(decision: Decision, time: Millis, Place { dirs, recover }: &Place) -> O
 
 fn request(decision: Decision, place: &Place) -> Outcome {
     let dirs = &place.dirs;
-    // The server may run as another user, and must be able to read the request.
-    rustix::process::umask(rustix::fs::Mode::from_raw_mode(0o022));
     let request = Request::new(decision, Clock::wall(), true);
     request.submit(&RealDisk, dirs)?;
     if let Some(outcome) = wait(&request, place, |waited| waited < TIMEOUT) {
