@@ -83,7 +83,7 @@ serviceAccount:
   annotations: {}
   automountServiceAccountToken: false
 
-# A memory request above 1Gi raises the default limit with it.
+# A memory request above 1Gi raises the default limit with it. A limit below a default request lowers that request.
 resources:
   requests: {cpu: 250m, memory: 256Mi}
   limits: {memory: 1Gi}
@@ -93,7 +93,7 @@ service:
   annotations: {}
   ports: {}               # client and tls; default: ports.client and ports.secureClient
   headless:
-    # Replaces RELEASE-oxkeeper-servers in the pods' DNS names. It is rendered as a template, and cannot change later.
+    # Replaces the suffix of RELEASE-oxkeeper-servers in the pods' DNS names. It cannot change later.
     servicenameOverride: ""
     annotations: {}
 
@@ -165,6 +165,7 @@ extraVolumeMounts: []
 initContainers: []
 sidecars: []
 
+# Labels, scheduling rules and DNS settings are rendered as templates. Annotations are not.
 priorityClassName: ""
 podAnnotations: {}
 podLabels: {}
@@ -173,7 +174,7 @@ tolerations: []
 # Servers go to different nodes: `soft` where they can, `hard` always. "" sets no rule, and `affinity` replaces it.
 podAntiAffinityPreset: soft
 affinity: {}
-topologySpreadConstraints: []   # of the servers; rendered as a template
+topologySpreadConstraints: []   # of the servers
 schedulerName: ""
 hostAliases: []
 dnsPolicy: ""
