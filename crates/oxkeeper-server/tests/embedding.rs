@@ -5,7 +5,7 @@ use oxkeeper_launcher::{TIMEOUT, eventually};
 use oxkeeper_server::oxkeeper_client::blocking::{Client, Options};
 use oxkeeper_server::oxkeeper_client::{Acl, ClientError, CreateMode, Id, Perms};
 use oxkeeper_server::{Error, FailureKind, Role, Server, TestEnsemble};
-use oxkeeper_storage::fault_disk::{Fault, FaultDisk};
+use oxkeeper_storage::fault_disk::Fault;
 use std::io::{ErrorKind, Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
@@ -96,8 +96,10 @@ fn bad_options_are_reported() {
 #[test]
 fn disk_failure_stops_only_the_server_and_acknowledges_nothing() {
     for nth in 1..=4 {
-        let (disk, (sender, failures)) = (FaultDisk::new(), mpsc::channel());
-        let builder = Server::builder().disk(Arc::new(disk.clone()));
+        let watched = WatchedDisk::new(|_| {});
+        let disk = watched.disk.clone();
+        let (sender, failures) = mpsc::channel();
+        let builder = Server::builder().disk(Arc::new(watched));
         let mut server = builder.on_failure(move |failure| sender.send(failure.clone()).unwrap()).start().unwrap();
         let client = server.connect().unwrap();
         let failing_call = disk.calls() + nth;
@@ -204,11 +206,11 @@ fn trailing_backslash_does_not_swallow_the_next_option() {
 
 #[test]
 fn ensemble_continues_after_the_leaders_disk_fails() {
-    let disks = [(); 3].map(|()| FaultDisk::new());
-    let builder = TestEnsemble::builder().configure(|id, member| member.disk(Arc::new(disks[id as usize - 1].clone())));
+    let disks = [(); 3].map(|()| Arc::new(WatchedDisk::new(|_| {})));
+    let builder = TestEnsemble::builder().configure(|id, member| member.disk(disks[id as usize - 1].clone()));
     let mut ensemble = builder.start().unwrap();
     let (leader, client) = (ensemble.leader().unwrap(), ensemble.connect().unwrap());
-    disks[leader as usize - 1].fail_call(1, Fault::Once(ErrorKind::Other));
+    disks[leader as usize - 1].disk.fail_call(1, Fault::Once(ErrorKind::Other));
     // The followers alone may commit it.
     let _ = create(&client, "/either");
     eventually("the port closes", || is_closed(ensemble.member(leader).unwrap()));
