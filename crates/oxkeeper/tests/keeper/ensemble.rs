@@ -74,11 +74,13 @@ fn learners_offer_writes_only_while_their_leader_accepts_them() {
 
     // An observer that its master refuses closes every connection, so it waits until the master is back.
     trio.signal(3, libc::SIGSTOP);
+    let master_starts = || trio.log(1).matches("serving observers at").count();
+    let starts_before = master_starts();
     let mut relay = state.lock().unwrap();
     relay.hides_support = true;
     relay.links.drain(..).for_each(|link| drop(link.shutdown(Shutdown::Both)));
     drop(relay);
-    eventually("the master is back", || trio.log(1).matches("serving observers at").count() > 1);
+    eventually("the master is back", || master_starts() > starts_before);
     trio.signal(3, libc::SIGCONT);
 
     for (client, id) in clients.iter_mut().zip([1, 3]) {
