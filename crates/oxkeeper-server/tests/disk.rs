@@ -5,32 +5,30 @@ use crate::common::*;
 use crate::watched_disk::{Call, WatchedDisk};
 use oxkeeper_server::util::panics;
 use oxkeeper_storage::Disk;
-use oxkeeper_storage::fault_disk::{Fault, FaultDisk};
-use std::io::{self, ErrorKind};
+use oxkeeper_storage::fault_disk::FaultDisk;
+use std::io;
 use std::os::unix::process::ExitStatusExt;
 use std::path::Path;
 use std::process::Command;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
-/// The call of the disk that fails, counted from the first after the server has served.
+/// The write or sync of the log that fails, counted from the first after the server has served.
 const NTH_CALL: &str = "OXKEEPER_TEST_FAILING_CALL";
 const ACKNOWLEDGED: &str = "acknowledged after the failure";
 
 /// Runs until the server ends the process.
-fn serve_until_the_disk_fails(nth: u64) -> ! {
-    let watched = WatchedDisk::new(|_| {});
-    let disk = watched.disk.clone();
-    let server = TestServer::start_on(Arc::new(watched), "");
+fn serve_until_the_disk_fails(nth: i64) -> ! {
+    let disk = Arc::new(WatchedDisk::new(|_| {}));
+    let server = TestServer::start_on(disk.clone(), "");
     let mut client = server.client();
     assert_eq!(client.call(&create(1, "/a", b"", 0)).error, 0);
-    let before = disk.calls();
-    disk.fail_call(nth, Fault::Once(ErrorKind::Other));
+    disk.fail_log_call(nth);
     for xid in 2..100 {
         client.send(&create(xid, &format!("/n{xid}"), b"", 0));
         // No answer, but the end of the process, is what ought to come.
         let answered = client.receive();
-        if disk.calls() >= before + nth {
+        if disk.has_failed() {
             println!("{ACKNOWLEDGED}: {answered:?}");
         }
     }

@@ -5,8 +5,7 @@ use oxkeeper_launcher::{TIMEOUT, eventually};
 use oxkeeper_server::oxkeeper_client::blocking::{Client, Options};
 use oxkeeper_server::oxkeeper_client::{Acl, ClientError, CreateMode, Id, Perms};
 use oxkeeper_server::{Error, FailureKind, Role, Server, TestEnsemble};
-use oxkeeper_storage::fault_disk::Fault;
-use std::io::{ErrorKind, Read, Write};
+use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, mpsc};
@@ -96,17 +95,15 @@ fn bad_options_are_reported() {
 #[test]
 fn disk_failure_stops_only_the_server_and_acknowledges_nothing() {
     for nth in 1..=4 {
-        let watched = WatchedDisk::new(|_| {});
-        let disk = watched.disk.clone();
+        let disk = Arc::new(WatchedDisk::new(|_| {}));
         let (sender, failures) = mpsc::channel();
-        let builder = Server::builder().disk(Arc::new(watched));
+        let builder = Server::builder().disk(disk.clone());
         let mut server = builder.on_failure(move |failure| sender.send(failure.clone()).unwrap()).start().unwrap();
         let client = server.connect().unwrap();
-        let failing_call = disk.calls() + nth;
-        disk.fail_call(nth, Fault::Once(ErrorKind::Other));
+        disk.fail_log_call(nth);
         let mut acknowledged = 0;
         while create(&client, &format!("/n{acknowledged}")).is_ok() {
-            assert!(disk.calls() < failing_call, "acknowledged after call {nth} failed");
+            assert!(!disk.has_failed(), "acknowledged after call {nth} failed");
             acknowledged += 1;
         }
         let failure = failures.recv_timeout(TIMEOUT).unwrap();
@@ -210,7 +207,7 @@ fn ensemble_continues_after_the_leaders_disk_fails() {
     let builder = TestEnsemble::builder().configure(|id, member| member.disk(disks[id as usize - 1].clone()));
     let mut ensemble = builder.start().unwrap();
     let (leader, client) = (ensemble.leader().unwrap(), ensemble.connect().unwrap());
-    disks[leader as usize - 1].disk.fail_call(1, Fault::Once(ErrorKind::Other));
+    disks[leader as usize - 1].fail_log_call(1);
     // The followers alone may commit it.
     let _ = create(&client, "/either");
     eventually("the port closes", || is_closed(ensemble.member(leader).unwrap()));

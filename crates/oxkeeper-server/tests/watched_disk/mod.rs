@@ -5,6 +5,7 @@ use oxkeeper_storage::disk::{DirEntry, Disk, DiskFile};
 use oxkeeper_storage::fault_disk::FaultDisk;
 use std::io;
 use std::path::Path;
+use std::sync::atomic::{AtomicI64, Ordering::Relaxed};
 use std::sync::{Arc, Condvar, Mutex};
 
 /// The call that follows the hook.
@@ -19,64 +20,81 @@ pub enum Call {
 type Before = Arc<dyn Fn(Call) + Send + Sync>;
 
 pub struct WatchedDisk {
-    pub disk: FaultDisk,
-    /// The event journal is written in the background and may fail, so it must not take a fault that is meant for the data.
-    journal: FaultDisk,
+    disk: FaultDisk,
     before: Before,
+    /// Counts down with each write or sync of a transaction log. The call that reaches 0 fails.
+    log_calls_left: Arc<AtomicI64>,
 }
 
 struct WatchedFile {
     file: Box<dyn DiskFile>,
     before: Before,
+    log_calls_left: Option<Arc<AtomicI64>>,
+}
+
+impl WatchedFile {
+    fn count_call(&self) -> io::Result<()> {
+        match &self.log_calls_left {
+            Some(left) if left.fetch_sub(1, Relaxed) == 1 => Err(io::Error::other("injected failure")),
+            _ => Ok(()),
+        }
+    }
 }
 
 impl WatchedDisk {
     pub fn new(before: impl Fn(Call) + Send + Sync + 'static) -> WatchedDisk {
-        WatchedDisk { disk: FaultDisk::new(), journal: FaultDisk::new(), before: Arc::new(before) }
+        WatchedDisk { disk: FaultDisk::new(), before: Arc::new(before), log_calls_left: Arc::new(i64::MAX.into()) }
     }
 
-    fn disk_of(&self, path: &Path) -> &FaultDisk {
-        if path.iter().any(|name| name == ".incidents") { &self.journal } else { &self.disk }
+    /// Fails one write or sync of the log. Other files are written in the background, and no response depends on them.
+    pub fn fail_log_call(&self, nth: i64) {
+        self.log_calls_left.store(nth, Relaxed);
     }
 
-    fn watched(&self, file: io::Result<Box<dyn DiskFile>>) -> io::Result<Box<dyn DiskFile>> {
-        Ok(Box::new(WatchedFile { file: file?, before: self.before.clone() }))
+    pub fn has_failed(&self) -> bool {
+        self.log_calls_left.load(Relaxed) <= 0
+    }
+
+    fn watched(&self, path: &Path, file: io::Result<Box<dyn DiskFile>>) -> io::Result<Box<dyn DiskFile>> {
+        let is_log = path.file_stem().is_some_and(|stem| stem == "log");
+        let log_calls_left = is_log.then(|| self.log_calls_left.clone());
+        Ok(Box::new(WatchedFile { file: file?, before: self.before.clone(), log_calls_left }))
     }
 }
 
 impl Disk for WatchedDisk {
     fn create(&self, path: &Path) -> io::Result<Box<dyn DiskFile>> {
         (self.before)(Call::Create);
-        self.watched(self.disk_of(path).create(path))
+        self.watched(path, self.disk.create(path))
     }
     fn open(&self, path: &Path) -> io::Result<Box<dyn DiskFile>> {
-        self.watched(self.disk_of(path).open(path))
+        self.watched(path, self.disk.open(path))
     }
     fn open_read(&self, path: &Path) -> io::Result<Box<dyn DiskFile>> {
-        self.disk_of(path).open_read(path)
+        self.disk.open_read(path)
     }
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
-        self.disk_of(from).rename(from, to)
+        self.disk.rename(from, to)
     }
     fn remove(&self, path: &Path) -> io::Result<()> {
-        self.disk_of(path).remove(path)
+        self.disk.remove(path)
     }
     fn list(&self, dir: &Path) -> io::Result<Vec<DirEntry>> {
         (self.before)(Call::List);
-        self.disk_of(dir).list(dir)
+        self.disk.list(dir)
     }
     fn create_dir_all(&self, dir: &Path) -> io::Result<()> {
-        self.disk_of(dir).create_dir_all(dir)
+        self.disk.create_dir_all(dir)
     }
     fn is_dir(&self, path: &Path) -> bool {
-        self.disk_of(path).is_dir(path)
+        self.disk.is_dir(path)
     }
     fn exists(&self, path: &Path) -> bool {
-        self.disk_of(path).exists(path)
+        self.disk.exists(path)
     }
     fn sync_dir(&self, dir: &Path) -> io::Result<()> {
         (self.before)(Call::SyncDir);
-        self.disk_of(dir).sync_dir(dir)
+        self.disk.sync_dir(dir)
     }
 }
 
@@ -85,10 +103,12 @@ impl DiskFile for WatchedFile {
         self.file.read_at(offset, into)
     }
     fn write_at(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
+        self.count_call()?;
         self.file.write_at(offset, bytes)
     }
     fn sync_data(&self) -> io::Result<()> {
         (self.before)(Call::Sync);
+        self.count_call()?;
         self.file.sync_data()
     }
     fn set_length(&self, length: u64) -> io::Result<()> {
