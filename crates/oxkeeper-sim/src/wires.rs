@@ -118,7 +118,7 @@ impl World {
                         Some(_) => OpCode::GetChildren2.number(),
                         None => op,
                     };
-                    check.on_request_arrived(connection, xid, OpCode::from_number(op));
+                    check.on_request_arrived(connection, xid, OpCode::from_number(op), body.len());
                     if matches!(route(op), Route::Read(_)) {
                         reads.push_back((xid, arrived));
                     }

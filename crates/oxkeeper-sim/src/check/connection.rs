@@ -20,6 +20,8 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 /// A request needs at most a few rounds: a probe or a session upgrade, then its own transaction.
 const ROUNDS_MAX: u64 = 10;
+/// While a snapshot is short of memory, larger writes wait and the others proceed.
+const SMALL_WRITE_BYTES: usize = 2 << 10;
 
 /// One client connection, as its server's socket sees it.
 #[derive(Default)]
@@ -57,6 +59,7 @@ impl Connection {
 struct Request {
     xid: i32,
     op: Option<OpCode>,
+    bytes: usize,
     /// The server's round and the simulated microseconds at its arrival.
     round: u64,
     arrived_at: u64,
@@ -94,6 +97,7 @@ pub(super) struct Ledger {
     /// fence is the first write or sync.
     commits_handshakes: bool,
     may_refuse: bool,
+    may_pause_large_writes: bool,
     /// The zxids of the responses that have no transaction and may be those of refused writes.
     pub unlogged: BTreeSet<(SessionId, Zxid)>,
     /// The writes that have got a response without a transaction.
@@ -113,6 +117,7 @@ impl Ledger {
             rounds: vec![0; options.machines()],
             commits_handshakes: crate::settings::all_keep_connections(options),
             may_refuse: crate::fault::full_disks::may_refuse(options),
+            may_pause_large_writes: crate::fault::memory::lacks_spare(options),
             unlogged: BTreeSet::new(),
             refused: BTreeSet::new(),
             paced: BTreeSet::new(),
@@ -142,11 +147,17 @@ impl Ledger {
 
 impl Checks {
     /// A request has arrived. A handshake counts as a createSession with xid 0.
-    pub(crate) fn on_request_arrived(&mut self, connection: &mut Connection, xid: i32, op: Option<OpCode>) {
+    pub(crate) fn on_request_arrived(
+        &mut self,
+        connection: &mut Connection,
+        xid: i32,
+        op: Option<OpCode>,
+        bytes: usize,
+    ) {
         self.check_progress(connection);
         let (round, leaderless_since) =
             (self.ledger.rounds[connection.server], self.leaderless_since(connection.server));
-        let request = Request { xid, op, round, arrived_at: self.now, leaderless_since };
+        let request = Request { xid, op, bytes, round, arrived_at: self.now, leaderless_since };
         if xid < 0 {
             return connection.reserved.push_back(request);
         }
@@ -162,6 +173,11 @@ impl Checks {
     /// Runs whenever the client sends something, be it a ping or its FIN.
     pub(crate) fn check_progress(&mut self, connection: &Connection) {
         if connection.session.is_some_and(|session| self.ledger.paced.contains(&(connection.server, session))) {
+            return;
+        }
+
+        let is_large_write = |request: &Request| request.is_write() && request.bytes > SMALL_WRITE_BYTES;
+        if self.ledger.may_pause_large_writes && connection.pending.front().is_some_and(is_large_write) {
             return;
         }
 

@@ -28,6 +28,8 @@ const SESSION_MS_MIN: u64 = 4000;
 const LEASE_SESSION_MS_MIN: u64 = 1500;
 /// What must remain of `syncLimit` and of a client's patience when learners suspect a silent leader: a second probe and an election.
 const SILENT_FAILOVER_US: u64 = 1_500_000;
+/// An observer delays its election by up to 200 ms, redials a master that is not ready after 100 ms, and then synchronises.
+const OBSERVER_REJOIN_US: u64 = 400_000;
 /// The longest time for which one learner hears the leader after the others.
 const LATE_US_MAX: u64 = 1_500_000;
 /// A follower that its live leader refuses closes its connections within this time.
@@ -91,8 +93,12 @@ fn suspicion_us(options: &RunOptions) -> u64 {
 
 /// A hold ends `syncLimit` after the last lease grant, which can be half a tick older than the leader's last packet. See
 /// `docs/SIMULATION.md`.
-fn observers_have_time(options: &RunOptions) -> bool {
-    sync_us(options) >= suspicion_us(options) + SILENT_FAILOVER_US + options.tick_ms * 500
+fn observers_have_time(options: &RunOptions, drill: Drill) -> bool {
+    let failover_us = match drill {
+        Drill::LeaderKilled => OBSERVER_REJOIN_US,
+        _ => suspicion_us(options) + SILENT_FAILOVER_US,
+    };
+    sync_us(options) >= failover_us + options.tick_ms * 500
 }
 
 impl Drill {
@@ -250,7 +256,7 @@ impl World {
         survivors.retain(|(_, (_, server))| self.options.knobs.leader_serves || !leads(*server));
         let is_long = self.options.session_timeout_ms >= SESSION_MS_MIN;
         survivors.retain(|(_, (_, server))| is_long || !self.options.observer_masters || *server < voters);
-        let has_time = drill == Drill::LeaderKilled || observers_have_time(&self.options);
+        let has_time = observers_have_time(&self.options, drill);
         survivors.retain(|(_, (_, server))| has_time || *server < voters);
 
         // The other voters do not know a local session's timeout.

@@ -25,9 +25,17 @@ pub(crate) fn is_limited(options: &RunOptions) -> bool {
 }
 
 /// In some runs there is no room for a second tree, and little for the nodes that snapshots save.
+pub(crate) fn lacks_spare(options: &RunOptions) -> bool {
+    draw_spare(options).is_some()
+}
+
+fn draw_spare(options: &RunOptions) -> Option<Random> {
+    let mut r = Random::new(options.seed, "spare memory");
+    (options.wide && options.planted.is_none() && r.chance(40)).then_some(r)
+}
+
 pub(crate) fn limit_spare(options: &RunOptions, settings: &mut ServerSettings) {
-    let r = &mut Random::new(options.seed, "spare memory");
-    if options.wide && options.planted.is_none() && r.chance(40) {
+    if let Some(mut r) = draw_spare(options) {
         let second_tree = r.below(3000);
         let saved = r.between(2000, 16_000) + 8 * options.knobs.data_bytes as u64;
         settings.set_memory_shares(second_tree, saved);
