@@ -240,8 +240,10 @@ impl Outboxes {
         let flushed: usize = backlog.outputs.range(1..count).map(Output::bytes).sum();
         backlog.set_bytes(&self.port, backlog.bytes - flushed);
 
+        // They must leave the backlog even if the outbox has been discarded, in which case the closure does not run.
+        let complete = backlog.outputs.drain(..count);
         fill(&self.port, link, dirty, |waiting, reads| {
-            for output in backlog.outputs.drain(..count) {
+            for output in complete {
                 match output {
                     Output::Frame { bytes, is_reply } => append_frame(link, waiting, &bytes, is_reply),
                     Output::Read(served) => append_read(link, waiting, reads, *served),
