@@ -7,7 +7,8 @@
 use crate::default_provider;
 use crate::expiry::{self, Lifetime};
 use crate::keys::Keys;
-use crate::name_lookup::{NameLookup, dns_names};
+use crate::name_lookup::NameLookup;
+use crate::names::dns_names;
 use crate::options::{ClientAuth, Options, StoreFile};
 use crate::periodic::Periodic;
 use crate::revocation::Revocation;

@@ -3,14 +3,13 @@
 //! That admits a server that is not a member yet. ZooKeeper uses a reverse lookup for this, which the owner of the address
 //! controls. Here the CA has signed the name.
 
+use crate::names::dns_names;
 use rustls::pki_types::CertificateDer;
 use std::collections::BTreeMap;
 use std::net::{IpAddr, ToSocketAddrs};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, mpsc};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
-use x509_parser::extensions::GeneralName;
-use x509_parser::prelude::{FromDer, X509Certificate};
 
 /// Handshakes share a thread with elections. After a slower lookup, the peer's next attempt succeeds.
 const WAIT_MAX: Duration = Duration::from_millis(20);
@@ -70,23 +69,4 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 
 fn resolves_to(name: &str, address: IpAddr) -> bool {
     (name, 0).to_socket_addrs().is_ok_and(|mut found| found.any(|found| found.ip().to_canonical() == address))
-}
-
-/// The names that [`crate::names::check`] accepts, without wildcards.
-pub(crate) fn dns_names(certificate: &CertificateDer<'_>) -> Option<Vec<String>> {
-    let (_, parsed) = X509Certificate::from_der(certificate).ok()?;
-    let extension = parsed.subject_alternative_name().ok()?;
-
-    let mut names = Vec::new();
-    for name in extension.iter().flat_map(|extension| &extension.value.general_names) {
-        if let GeneralName::DNSName(name) = name {
-            names.push((*name).to_owned());
-        }
-    }
-    if names.is_empty() {
-        names.extend(crate::names::common_name(&parsed));
-    }
-
-    names.retain(|name| !name.contains('*') && crate::names::check(certificate, name).is_ok());
-    Some(names)
 }

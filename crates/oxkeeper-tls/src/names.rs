@@ -43,6 +43,25 @@ pub fn check(certificate: &CertificateDer<'_>, host: &str) -> Result<(), String>
     Err(format!("the certificate is for {}, not for {host}", others.join(", ").escape_debug()))
 }
 
+/// The names that [`check`] accepts, without wildcards.
+pub(crate) fn dns_names(certificate: &CertificateDer<'_>) -> Option<Vec<String>> {
+    let (_, parsed) = X509Certificate::from_der(certificate).ok()?;
+    let extension = parsed.subject_alternative_name().ok()?;
+
+    let mut names = Vec::new();
+    for name in extension.iter().flat_map(|extension| &extension.value.general_names) {
+        if let GeneralName::DNSName(name) = name {
+            names.push((*name).to_owned());
+        }
+    }
+    if names.is_empty() {
+        names.extend(common_name(&parsed));
+    }
+
+    names.retain(|name| !name.contains('*') && check(certificate, name).is_ok());
+    Some(names)
+}
+
 /// The most specific one.
 pub(crate) fn common_name(certificate: &X509Certificate<'_>) -> Option<String> {
     certificate.subject().iter_common_name().last().and_then(subject::value)
