@@ -103,7 +103,12 @@ impl DiskFile for WatchedFile {
         self.file.read_at(offset, into)
     }
     fn write_at(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
-        self.count_call()?;
+        if let Err(error) = self.count_call() {
+            // A failed write is torn, and the restart must cope with that.
+            self.file.write_at(offset, &bytes[..bytes.len() / 2])?;
+            return Err(error);
+        }
+
         self.file.write_at(offset, bytes)
     }
     fn sync_data(&self) -> io::Result<()> {
