@@ -48,7 +48,9 @@ pub fn client_address<'a>(
     member: &'a Member,
     tls: &'a Tls,
 ) -> io::Result<ClientAddress<'a>> {
-    let (is_me, host) = (member.id == ensemble.my_id, member.address().host.as_str());
+    let is_me = member.id == ensemble.my_id;
+    let host = member.address().host.as_str();
+
     // Without a client port in its line, assume that a member is configured like this one.
     let is_assumed = !is_me && member.client.is_none() && member.secure_client.is_none();
     let shares_host =

@@ -61,7 +61,7 @@ macro_rules! tls_rows {
                 concat!($prefix, "allowReverseDnsLookup"),
                 flag($names_of_clients),
                 "Use reverse DNS in hostname verification. \
-         Difference: No reverse lookup is made; a peer's certificate may name a member, or a host that resolves to the peer.",
+         Difference: No reverse lookup is made. Between servers, a member's name or one that resolves to the peer counts.",
             ),
             g(
                 concat!($prefix, "crl"),

@@ -368,7 +368,7 @@ fn describe_malformed(fault: &str) -> String {
     format!("malformed packet: {fault}{advice}")
 }
 
-/// Names the link after the learner that introduces itself.
+/// Checks the certificate of a learner that introduces itself, and names the link after it.
 fn identify_learner(shared: &PeerShared, link: &PeerLink, packet: &Packet) -> Result<(), String> {
     if let Packet::FollowerInfo { info, .. } | Packet::ObserverInfo { info, .. } = packet {
         if let Some(server) = info.server {

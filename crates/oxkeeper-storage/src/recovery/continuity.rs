@@ -16,8 +16,8 @@ use oxkeeper_types::Zxid;
 use oxkeeper_types::history::{Term, TermKind};
 use std::path::{Path, PathBuf};
 
-const ADVICE: &str = "A log file is missing, or was overwritten with an older copy. Restore a backup into an empty directory or, \
-    if the rest of the ensemble is healthy, run `oxkeeper resolve --discard ZOO_CFG` so that this server resyncs";
+const ADVICE: &str = "A log file is missing, or was overwritten with an older copy. If the rest of the ensemble is healthy, \
+    run `oxkeeper resolve --discard ZOO_CFG` so that this server resyncs. Otherwise restore a backup into an empty directory";
 
 pub(super) struct Continuity {
     is_member: bool,
@@ -26,7 +26,7 @@ pub(super) struct Continuity {
     is_verified: bool,
     /// The places since the last matching digest where the zxids skip.
     boundaries: Vec<Boundary>,
-    /// Since then, a transaction has depended on a write that the tree lacks.
+    /// A transaction after one of the `boundaries` depends on a write that the tree lacks.
     lacks_a_write: bool,
     mismatch: Option<Mismatch>,
 }
