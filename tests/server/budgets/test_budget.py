@@ -1,6 +1,7 @@
 """The memory budget: the peak stays below the limit, and the server stays useful."""
 
 import concurrent.futures
+import contextlib
 import random
 import re
 import resource
@@ -38,10 +39,19 @@ VALUE = 32 << 10
 NO_NODE = -101
 
 
+def memory_kib(server):
+    def read():
+        assert server.process.poll() is None, f"server {server.myid} has exited"
+        with contextlib.suppress(OSError), open(f"/proc/{server.process.pid}/status") as status:
+            return {name: int(size) for name, size in re.findall(r"(\w+):\s+(\d+) kB", status.read())}
+
+    # The kernel reports none while a server re-executes itself after a restore.
+    return wait("the server's memory use", read)
+
+
 def check_peak(*servers, limit=LIMIT_MIB):
     for server in servers:
-        with open(f"/proc/{server.process.pid}/status") as status:
-            kib = {name: int(size) for name, size in re.findall(r"(\w+):\s+(\d+) kB", status.read())}
+        kib = memory_kib(server)
         # The kernel can drop the pages of the program itself.
         peak = (kib["VmHWM"] - kib["RssFile"]) >> 10
         print(f"  server {server.myid}: peak {peak} MiB")
