@@ -214,8 +214,8 @@ pub enum CloseReason {
 }
 
 impl Outputs {
-    /// Appends a frame whose body `write` encodes. Once a response is withheld because the session has moved, so are
-    /// all later ones: clients match responses to requests by order.
+    /// Appends a frame whose body `write` encodes. Once a connection is closed in place of a response, all later
+    /// ones are withheld too: clients match responses to requests by order.
     pub fn send(&mut self, conn: ConnId, is_reply: bool, write: impl FnOnce(&mut Vec<u8>)) {
         if self.withholds(conn) {
             return;
@@ -227,7 +227,9 @@ impl Outputs {
     #[inline]
     pub(crate) fn withholds(&self, conn: ConnId) -> bool {
         self.controls.iter().any(|control| match control {
-            Control::Close { conn: closed, reason: CloseReason::SessionMoved } => *closed == conn,
+            Control::Close { conn: closed, reason: CloseReason::SessionMoved | CloseReason::NotServing } => {
+                *closed == conn
+            }
             _ => false,
         })
     }

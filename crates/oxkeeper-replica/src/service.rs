@@ -99,7 +99,13 @@ impl Service {
             match self.flight.pop_due() {
                 None => break,
                 Some(Due::Txn(proposed)) => {
-                    work += data_bytes(&proposed.prepared.entry.txn);
+                    let entry = &proposed.prepared.entry;
+                    if shortage::is_denial(&entry.txn) {
+                        let cx = &mut Step { tree: &state.tree, now, out, signals: &mut effects.signals };
+                        self.on_denied_by_leader(cx, entry);
+                    }
+
+                    work += data_bytes(&entry.txn);
                     self.apply(&mut state.tree, watches, now, proposed, out);
                     work += CHANGE_WORK * self.writes.change_count;
                 }

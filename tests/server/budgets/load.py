@@ -10,6 +10,7 @@ from harness.checks import wait
 from harness.ports import HOST
 
 REFUSED, QUOTA_EXCEEDED = -119, -125
+CONNECTION_LOSS = -4
 EPHEMERAL = 1
 MIB = 1 << 20
 OPEN = (1, 31, "world", "anyone")
@@ -59,7 +60,7 @@ class Pipeline(wire.Client):
             for start in itertools.count(0, batch):
                 assert start < 5_000_000, "the connection stays open"
                 results += self.run(map(request_of, range(start, start + batch)))
-                assert REFUSED not in results[start:]
+                assert {REFUSED, CONNECTION_LOSS}.isdisjoint(results[start:])
         return results
 
     def is_closed(self):

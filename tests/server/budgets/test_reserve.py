@@ -97,6 +97,24 @@ def test_an_exhausted_reserve_closes_the_connection_before_its_next_write(full):
         equal(client.one(get("/0")), 0)
 
 
+@pytest.mark.parametrize("wrap", [lambda request: request, multi], ids=["create", "multi"])
+def test_a_follower_closes_the_connection_when_only_the_leader_denies_a_write(scope, wrap):
+    _, first, second = trio(scope, SMALL)
+    fill(first)
+    client = Pipeline(first, timeout_ms=600_000)
+    client.until_closed(lambda n: create(f"/first-{n}", 1000, flags=EPHEMERAL), 1)
+
+    # Unlike the leader, this follower has charged the session nothing.
+    Pipeline(second).sync()
+    client = Pipeline(second, resume=client)
+    with pytest.raises(ConnectionError):
+        for n in range(10_000):
+            lock = create(f"/second-{n}", 1000, flags=EPHEMERAL)
+            equal(client.run([wrap(lock), get("/"), delete("/absent")]), [0, 0, NO_NODE])
+
+    equal(Pipeline(second, resume=client).one(get("/first-0")), 0)
+
+
 def test_a_pipelined_read_without_memory_for_its_watch_gets_no_response(full):
     client = Pipeline(full)
     equal(client.one(create("/empty")), 0)

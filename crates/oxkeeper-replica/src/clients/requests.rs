@@ -214,6 +214,11 @@ impl Clients {
         self.forwarded.pop_sync()
     }
 
+    /// The connection whose forwarded write became this transaction.
+    pub fn forwarding_connection_of(&self, entry: &TxnEntry) -> Option<ConnId> {
+        self.forwarded.connection_of(entry)
+    }
+
     // Responses
 
     /// Observes a transaction's result, whether or not clients may see it.

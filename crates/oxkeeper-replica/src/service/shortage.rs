@@ -10,8 +10,9 @@ use crate::pipeline::flight::{ClientSync, NO_SPACE};
 use crate::pipeline::prep::{Failure, Prep, PrepRequest};
 use crate::space::{Shortage, Verdict};
 use crate::step::Step;
+use oxkeeper_proto::txn::{Txn, TxnEntry};
 use oxkeeper_tree::Tree;
-use oxkeeper_types::{ErrorCode, OpCode};
+use oxkeeper_types::{ConnId, ErrorCode, OpCode};
 
 impl Service {
     /// For a request of this server's client: whether it is refused, or `None` if its connection is closed instead.
@@ -25,9 +26,7 @@ impl Service {
             Verdict::Accept => Some(false),
             // At once, so that no later write of the connection takes effect.
             Verdict::Retry if self.ordinary_error(cx.tree, write).is_none() => {
-                self.clients.on_disconnected(request.conn);
-                cx.out.close(request.conn, CloseReason::NotServing);
-                cx.signals.denials.insert(request.conn, Denial::Disconnected);
+                self.close_denied(cx, request.conn);
                 None
             }
             Verdict::Retry | Verdict::Refuse => Some(true),
@@ -53,6 +52,25 @@ impl Service {
         prep.dry_run(cx.tree, &self.options, request).is_ok().then(|| self.space.error_for(cx.tree, request))
     }
 
+    /// Call this before applying a transaction for which [`is_denial`] holds. The leader cannot close a learner's connection,
+    /// and it may deny what the learner has accepted, because each keeps its own accounts.
+    #[cold]
+    pub(super) fn on_denied_by_leader(&mut self, cx: &mut Step, entry: &TxnEntry) {
+        if let Some(conn) = self.clients.forwarding_connection_of(entry) {
+            self.close_denied(cx, conn);
+        }
+    }
+
+    fn close_denied(&mut self, cx: &mut Step, conn: ConnId) {
+        if self.clients.sessions().session_of(conn).is_none() {
+            return;
+        }
+
+        self.clients.on_disconnected(conn);
+        cx.out.close(conn, CloseReason::NotServing);
+        cx.signals.denials.insert(conn, Denial::Disconnected);
+    }
+
     /// Also responds to a refused write.
     pub fn respond_to_sync(&mut self, cx: &mut Step, sync: &ClientSync) {
         let request = &sync.request;
@@ -67,6 +85,10 @@ impl Service {
         }
 
         let failure = ordinary.unwrap_or_else(|| self.space.error_for(cx.tree, write).into());
+        if matches!(failure, Failure::Request(ErrorCode::ConnectionLoss)) {
+            self.close_denied(cx, request.conn);
+        }
+
         self.clients.respond_with_failure(request, failure, cx.tree.last_processed(), cx.out);
     }
 
@@ -78,6 +100,12 @@ impl Service {
 
         prep.dry_run(tree, &self.options, request).err()
     }
+}
+
+/// Whether the leader has logged [`Verdict::Retry`] in place of a forwarded write.
+#[inline]
+pub(super) fn is_denial(txn: &Txn) -> bool {
+    matches!(*txn, Txn::Error { code } if code == ErrorCode::ConnectionLoss.number())
 }
 
 fn prep_request(request: &Submitted) -> PrepRequest<'_> {

@@ -63,8 +63,8 @@ impl Space {
         Verdict::Accept
     }
 
-    /// The error for a denied write whose connection cannot be closed in time, because its later writes may have been accepted.
-    /// Curator, kazoo and Kafka retry after -4.
+    /// The result of a denied write that has kept its place. An Oxkeeper member closes the connection instead of responding
+    /// with `ConnectionLoss`. A ZooKeeper follower passes it on, and Curator, kazoo and Kafka retry.
     pub fn error_for(&self, tree: &Tree, request: &PrepRequest) -> ErrorCode {
         match self.denial(tree, request, &Growth::of(tree, request.op, request.body)) {
             Verdict::Retry => ErrorCode::ConnectionLoss,
