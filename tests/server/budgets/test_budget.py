@@ -40,13 +40,17 @@ NO_NODE = -101
 
 
 def memory_kib(server):
+    kib = {}
+
     def read():
         assert server.process.poll() is None, f"server {server.myid} has exited"
         with contextlib.suppress(OSError), open(f"/proc/{server.process.pid}/status") as status:
-            return {name: int(size) for name, size in re.findall(r"(\w+):\s+(\d+) kB", status.read())}
+            kib.update((name, int(size)) for name, size in re.findall(r"(\w+):\s+(\d+) kB", status.read()))
+        return kib
 
     # The kernel reports none while a server re-executes itself after a restore.
-    return wait("the server's memory use", read)
+    wait("the server's memory use", read)
+    return kib
 
 
 def check_peak(*servers, limit=LIMIT_MIB):
