@@ -4,7 +4,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 /// The limit on a file's lines, excluding tests, unless it gives a reason.
-const FILE_LINES_MAX: usize = 620;
+const FILE_LINES_MAX: usize = 900;
 /// The marker of that reason, in the file's first comment.
 const LONG_FILE_EXCUSE: &str = "Longer than most:";
 

@@ -12,6 +12,7 @@ mod members;
 mod observers;
 mod operator;
 mod oracle;
+mod pattern;
 mod pipelining;
 mod replica;
 mod scratch;

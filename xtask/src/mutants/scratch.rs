@@ -1,6 +1,6 @@
 //! The scratch copy in `target/mutants/tree`, in which every mutant is a switch. Its build is kept between runs.
 
-use super::{Mutant, all};
+use super::{Mutant, all, pattern};
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -21,25 +21,6 @@ impl Zxid {
 }
 "#;
 
-/// The text to replace, with its context.
-struct Pattern<'a> {
-    before: &'a str,
-    text: &'a str,
-    after: &'a str,
-}
-
-impl Pattern<'_> {
-    fn of(text: &str) -> Pattern<'_> {
-        match text.split_once('«').and_then(|(before, rest)| Some((before, rest.split_once('»')?))) {
-            Some((before, (text, after))) => Pattern { before, text, after },
-            None => Pattern { before: "", text, after: "" },
-        }
-    }
-    fn whole(&self) -> String {
-        [self.before, self.text, self.after].concat()
-    }
-}
-
 fn path_of(file: &str) -> String {
     format!("crates/oxkeeper-{file}")
 }
@@ -49,7 +30,7 @@ pub fn mismatches(root: &Path) -> Vec<String> {
     for mutant in all() {
         for (file, from, _) in mutant.edits {
             let text = fs::read_to_string(root.join(path_of(file))).unwrap_or_default();
-            let times = text.matches(&Pattern::of(from).whole()).count();
+            let times = pattern::find(from, &text).len();
             if times != 1 {
                 let name = mutant.name;
                 findings.push(format!("{}: the text of mutant {name} occurs {times} times, not once", path_of(file)));
@@ -82,16 +63,20 @@ fn mutated(root: &Path) -> Result<BTreeMap<String, String>, String> {
     files.insert(TYPES.to_string(), read(TYPES)? + SWITCH);
     for (mutant, file, from, to) in edits {
         let path = path_of(file);
-        let text = match files.remove(&path) {
+        let mut text = match files.remove(&path) {
             Some(text) => text,
             None => read(&path)?,
         };
-        let pattern = Pattern::of(from);
-        if !text.contains(&pattern.whole()) {
+        let ranges = pattern::find(from, &text);
+        if ranges.is_empty() {
             return Err(format!("{path}: the text of mutant {} is not there, or half of it is another's", mutant.name));
         }
-        let switched = [pattern.before, &switch(mutant.name, file, pattern.text, to), pattern.after].concat();
-        files.insert(path, text.replace(&pattern.whole(), &switched));
+
+        for range in ranges.into_iter().rev() {
+            let switched = switch(mutant.name, file, &text[range.clone()], to);
+            text.replace_range(range, &switched);
+        }
+        files.insert(path, text);
     }
     Ok(files)
 }
